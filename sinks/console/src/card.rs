@@ -66,11 +66,6 @@ impl From<Price> for ShownPrice {
     }
 }
 
-/// Returns whether a listing's days on the market depend on when it was stored.
-pub(crate) fn needs_storage_time(listing: &Listing<'_>) -> bool {
-    listing.modified_at().is_none() && listing.counted_back_from(Date(0)).is_some()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

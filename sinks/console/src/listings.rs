@@ -13,13 +13,12 @@ use platbook_client::Error;
 use platbook_client::changes::{ChangeOp, Event, Filter};
 use platbook_criteria::bad;
 use platbook_listing::Listing;
-use platbook_listing::internal::COPIED_PHOTOS;
+use platbook_listing::internal::{COPIED_PHOTOS, needs_storage_time};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
 use serde_json::{Value, json};
 
 use crate::app::App;
-use crate::card::needs_storage_time;
 use crate::reply::ApiResult;
 use crate::store::read_store;
 
@@ -56,26 +55,50 @@ pub(crate) async fn read_cards(
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    let mut cards = vec![None; ids.len()];
-    // Only a single read reports the ZIP under which a listing is stored, and when it was stored.
-    let mut singles = Vec::new();
     if reader.is_limited() {
         if ids.len() > IDS_MAX {
             let detail = format!("cannot read {} listings: request at most {IDS_MAX}", ids.len());
             return Err(ApiError::new(Code::TooManyIds, detail));
         }
-        singles.extend(0..ids.len());
-    } else {
-        let listings = app.client.compare(ids.iter().map(String::as_str));
-        for (at, listing) in read_store(app, listings).await?.into_iter().enumerate() {
-            let Some(listing) = &listing else { continue };
-            let listing = platbook_listing::read(listing.body());
-            if needs_storage_time(&listing) {
-                singles.push(at);
-            } else {
-                cards[at] = card_of(app, &ids[at], listing, None);
-            }
+        return to_cards(app, reader, ids, vec![Body::Unread; ids.len()]).await;
+    }
+    let listings = read_store(app, app.client.compare(ids.iter().map(String::as_str))).await?;
+    let bodies =
+        listings.iter().map(|one| one.as_ref().map_or(Body::Missing, |it| Body::Read(it.body())));
+    to_cards(app, reader, ids, bodies.collect()).await
+}
+
+/// What a batch read or a search has returned for one ID.
+#[derive(Clone, Copy)]
+pub(crate) enum Body<'a> {
+    Read(&'a [u8]),
+    Missing,
+    Unread,
+}
+
+/// Returns the cards of `ids`. Only a single read reports the ZIP under which a listing is stored,
+/// and when it was stored, so a listing that needs either is read again.
+pub(crate) async fn to_cards(
+    app: &App,
+    reader: &Reader,
+    ids: &[String],
+    bodies: Vec<Body<'_>>,
+) -> ApiResult<Vec<Option<Value>>> {
+    let mut cards = vec![None; ids.len()];
+    let mut singles = Vec::new();
+    for (at, body) in bodies.into_iter().enumerate() {
+        let listing = match body {
+            Body::Read(body) => Some(platbook_listing::read(body)),
+            Body::Missing => continue,
+            Body::Unread => None,
+        };
+        match listing.filter(|listing| !needs_storage_time(listing)) {
+            Some(listing) => cards[at] = card_of(app, &ids[at], listing, None),
+            None => singles.push(at),
         }
+    }
+    if singles.is_empty() {
+        return Ok(cards);
     }
     let reads: Vec<_> = singles.iter().map(|at| app.client.get(ids[*at].as_str())).collect();
     let found = stream::iter(reads).buffered(CONCURRENT_READS).try_collect::<Vec<_>>();

@@ -10,7 +10,8 @@ use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use platbook_api::{Reader, params};
-use platbook_criteria::{MAY_REPEAT, bad};
+use platbook_criteria::bad;
+use platbook_criteria::internal::lists;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::Caller;
@@ -19,7 +20,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::app::App;
-use crate::listings::{card, read_cards};
+use crate::listings::{Body, read_cards, to_cards};
 use crate::reply::{ApiResult, configured};
 
 /// The maximum number of ZIPs added to a query. A caller with a wider limit has to name its ZIPs.
@@ -56,14 +57,14 @@ pub(crate) async fn search(
     let hits = others.remove("hits");
     let hits: Vec<Hit<'_>> = serde_json::from_str(hits.as_deref().map_or("[]", RawValue::get))
         .map_err(|error| search.unavailable(Code::NotReady, &error))?;
+    let ids: Vec<_> = hits.iter().map(|hit| hit.id.clone()).collect();
     let cards = if reader.is_limited() {
         // A listing may have moved to another ZIP since it was indexed.
-        read_cards(&app, &reader, &Vec::from_iter(hits.iter().map(|hit| hit.id.clone()))).await?
+        read_cards(&app, &reader, &ids).await?
     } else {
-        let to_card = |hit: &Hit<'_>| {
-            card(&app, &hit.id, hit.listing.map_or("null", RawValue::get).as_bytes(), None)
-        };
-        hits.iter().map(to_card).collect()
+        let bodies = hits.iter().map(|hit| hit.listing.map(|it| Body::Read(it.get().as_bytes())));
+        to_cards(&app, &reader, &ids, bodies.map(|it| it.unwrap_or(Body::Missing)).collect())
+            .await?
     };
     let highlight = |(card, hit): (Option<Value>, Hit<'_>)| {
         let mut card = card?;
@@ -114,7 +115,7 @@ pub(crate) fn public_query(uri: &Uri) -> ApiResult<&str> {
 pub(crate) fn restricted_query(reader: &Reader, uri: &Uri) -> ApiResult<String> {
     let mut query = public_query(uri)?.to_string();
     let Some(prefixes) = reader.caller().and_then(Caller::zip_prefixes) else { return Ok(query) };
-    let lists = [&MAY_REPEAT[..], &["caveat", "without_caveat", "source", "office"]].concat();
+    let lists = [&lists()[..], &["caveat", "without_caveat"]].concat();
     let mut zips = named_zips(&params::query(uri, &lists)?)?;
     if zips.is_empty() {
         zips = expand(prefixes).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Derives a listing's market events from its versions, dated by the provider's own fields.
 
-use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
+use platbook_listing::internal::{History, OFF_THE_MARKET, is_absent};
 use platbook_listing::{Date, Field, Listing, Price, PriceKind, Status};
 use serde::Serialize;
 
@@ -18,6 +18,8 @@ pub(crate) struct Snapshot {
     status: Option<Status>,
     is_absent: bool,
     original: Option<u64>,
+    /// The first price that a load has seen, if the provider states none.
+    first_seen: Option<u64>,
     asking: Option<Price>,
     pub(crate) price: Option<Price>,
 }
@@ -30,6 +32,8 @@ impl Snapshot {
 
     /// Returns `None` for a hidden version. `stored_on` dates one that has no modification time.
     pub(crate) fn of(listing: &Listing<'_>, stored_on: Option<Date>) -> Option<Snapshot> {
+        let History { first_price, repriced_at, .. } = History::of(listing);
+        let original = listing.money(Field::OriginalListPrice);
         listing.is_public().then(|| Snapshot {
             modified_on: listing.date(Field::ModificationTimestamp).or(stored_on),
             stored_on,
@@ -39,10 +43,19 @@ impl Snapshot {
             closed_on: listing.date(Field::CloseDate),
             status: listing.status(),
             is_absent: is_absent(listing),
-            original: listing.money(Field::OriginalListPrice),
+            original,
+            first_seen: first_price.filter(|_| original.is_none() && repriced_at.is_some()),
             asking: listing.asking_price().map(|price| Price { kind: PriceKind::Asking, ..price }),
             price: listing.price(),
         })
+    }
+
+    /// Describes the earlier version that a load has seen, which the warehouse may not have.
+    fn observed(&self) -> Option<Snapshot> {
+        let asking = Some(Price { amount: self.first_seen?, ..self.asking? });
+        let undated = Snapshot { modified_on: None, stored_on: None, ..self.first() };
+        let status = Some(Status::Active);
+        Some(Snapshot { asking, price: asking, first_seen: None, status, ..undated })
     }
 
     /// Describes the listing on its first day, as far as this version reveals it.
@@ -67,6 +80,9 @@ fn event(day: Option<Date>, name: &'static str, price: Option<Price>) -> Event {
 
 /// Returns the events of `versions`, oldest first. An event whose date is unknown has no `day`.
 pub(crate) fn events(versions: &[Snapshot]) -> Vec<Event> {
+    if let Some(earlier) = versions.first().and_then(Snapshot::observed) {
+        return events(&[&[earlier], versions].concat());
+    }
     let Some(oldest) = versions.first() else { return Vec::new() };
     let first = oldest.first();
     let mut events = Vec::new();
@@ -150,6 +166,18 @@ mod tests {
     fn line(Event { day, event, price }: &Event) -> String {
         let price = price.as_ref().map_or("null", |price| &price.text);
         format!("{} {event} {price}", day.as_deref().unwrap_or("null"))
+    }
+
+    #[test]
+    fn a_cut_that_a_load_has_seen_appears_once_with_or_without_the_earlier_version() {
+        let before = json!({"Status": "Active", "ListPrice": 500_000});
+        let history = json!({"first_price": 500_000, "cuts": 1, "repriced_at": 1});
+        let cut = json!({"Status": "Active", "ListPrice": 470_000, "@platbook.history": history});
+        for versions in [vec![before, cut.clone()], vec![cut]] {
+            let found = timeline(&versions);
+            assert!(found[0].ends_with(" $500,000"), "{found:?}");
+            assert_eq!(found[1..], ["2024-10-04 Price cut $470,000"]);
+        }
     }
 
     #[test]

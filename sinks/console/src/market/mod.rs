@@ -265,7 +265,10 @@ pub(crate) async fn reductions(
     let confirm = |(card, before): (Option<Value>, f64)| {
         let mut card = abridge(card.filter(|card| card["listing"]["StandardStatus"] == "Active")?);
         let cut = before - card["listing"]["ListPrice"].as_f64()?;
-        card["price_cut"] = cut.into();
+        // The card's own figure covers all cuts, and is the one that other pages show.
+        if card["price_cut"].is_null() {
+            card["price_cut"] = cut.into();
+        }
         (cut > 0.0).then_some(card)
     };
     let cards = read_cards(&app, &reader, &ids).await?.into_iter().zip(prices);

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use platbook_criteria::Measure;
+use platbook_listing::internal::History;
 use platbook_listing::sales::{Closing, Defect, screen};
-use platbook_listing::{
-    Date, Field, HomeIdentity, Listing, Market, PriceKind, Status, TimeOnMarket,
-};
+use platbook_listing::{Date, HomeIdentity, Listing, Market, PriceKind, Status, TimeOnMarket};
 use platbook_protocol::TimeMs;
 use platbook_valuation::internal::home_type;
 use platbook_valuation::{HomeType, Sale};
@@ -80,7 +79,8 @@ impl Row {
         let is_closed = stage == Stage::Closed;
         let price = listing.price().filter(|price| !is_closed || price.kind == PriceKind::Closing);
         let price = price.filter(|_| listing.sale_defect().is_none());
-        let changed_at = listing.time(Field::PriceChangeTimestamp).or(listing.modified_at());
+        let changed_at = listing.price_changed_at().max(History::of(&listing).repriced_at);
+        let changed_at = changed_at.or(listing.modified_at());
         Some(Row {
             market: listing.market(),
             stage,

@@ -67,7 +67,7 @@ impl Tools {
     /// Does the background work until the future is dropped.
     pub(crate) async fn run(&self, app: &App) {
         tokio::join!(
-            OptionFuture::from(self.uploads.as_ref().map(Uploads::run)),
+            OptionFuture::from(self.uploads.as_ref().map(|it| it.run(app.alerts.as_ref()))),
             OptionFuture::from(self.doctor.as_ref().map(|doctor| doctor.run(app))),
             std::future::pending::<()>(),
         );

@@ -79,6 +79,12 @@ describe("weekly exports", () => {
   });
   after(() => browser.close().finally(stopAll));
 
+  it("finds the cut between two exports, and shows it on the card", async () => {
+    await until(async () => (await json(`${urls.search}/v1/search?min_cuts=1`)).total === 1);
+    await page.goto(`${urls.web}/?q=price+cut`);
+    await see(page, "Price cut $20K");
+  });
+
   it("leaves an absent home on the market by default", async () => {
     await review(1);
     assert.equal(await page.getByLabel(TAKE_OFF).isChecked(), false);

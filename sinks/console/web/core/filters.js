@@ -15,10 +15,7 @@ export const MINIMUMS = [
   "without_caveat",
 ];
 
-/** The filters that saved searches and opportunities refuse. */
-export const SEARCH_ONLY = ["source", "office", "sold_within_days"];
-
-/** The filters on an offer's history, which search refuses. */
+/** The filters on an offer's history, to which the comps service adds the home's earlier listings. */
 export const ACTIVITY = ["min_days_on_market", "max_days_on_market", "min_cuts", "back_on_market"];
 
 /** @type {Record<string, string>} */
@@ -70,6 +67,8 @@ const CAPTIONS = {
   level: (level) =>
     `${level === "possible" ? "Possible or strong" : capitalize(level)} opportunities`,
   sold_within_days: (days) => `Sold within ${plural(Number(days), "day")}`,
+  min_days_on_market: (days) => `${plural(Number(days), "day")} or more on the market`,
+  max_days_on_market: (days) => `Up to ${plural(Number(days), "day")} on the market`,
   min_cuts: (cuts) => `${cuts}+ price cuts`,
   back_on_market: (value) => (value === "true" ? "Back on the market" : "Any history"),
   distressed: () => "Including distressed sales",

@@ -2,7 +2,7 @@
 import { about } from "../core/account.js";
 import { readPages } from "../core/api.js";
 import { loadEntries } from "../core/entries.js";
-import { caption, filtersOf, MARKETS, SEARCH_ONLY, withKeywords } from "../core/filters.js";
+import { filtersOf, MARKETS, withKeywords } from "../core/filters.js";
 import { plural } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { navigate, query, setQuery } from "../core/navigation.js";
@@ -264,8 +264,6 @@ export function show(page) {
     const applied = filtersOf(results.value.filters);
     if (!query().has("status")) applied.delete("status");
     const { filters, omitted } = withKeywords(applied, terms());
-    omitted.push(...[...filters].filter(([name]) => SEARCH_ONLY.includes(name)).map(caption));
-    for (const name of SEARCH_ONLY) filters.delete(name);
     saveSearch(filters, { events: ["new", "price", "status"], omitted, mapArea: map.view?.bounds });
   }
 

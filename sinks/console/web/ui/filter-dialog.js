@@ -17,9 +17,13 @@ const RANGES = {
   hoa: "HOA fee ($/month)",
   stories: "Stories",
   garage: "Garage spaces",
+  days_on_market: "Days on the market",
+};
+const COUNTS = {
+  min_cuts: "Number of price cuts, at least",
+  sold_within_days: "Sold within (days)",
 };
 const FACETS = {
-  back_on_market: "History",
   level: "Level",
   confidence: "Confidence",
   distressed: "Sale type",
@@ -35,9 +39,8 @@ const FACET_VALUES_MAX = 12;
 
 /** @type {(names: string[]) => {name: string}[]} */
 const choices = (names) => names.map((name) => ({ name }));
-/** The facets of the lists that come from the comps service, which knows each offer's history. */
+/** The facets of the lists that come from the comps service. */
 export const OFFER_CHOICES = {
-  back_on_market: choices(["true"]),
   distressed: choices(["true"]),
   without_caveat: choices(["any", ...Object.keys(CAVEATS).filter((name) => name !== "distressed")]),
   caveat: choices(Object.keys(CAVEATS)),
@@ -68,9 +71,12 @@ function range([name, label], filters) {
 function edits(fields, shown, terms) {
   /** @param {unknown[]} values */
   const key = (values) => `${values.map((value) => `${value}`.toLowerCase()).sort()}`;
-  const names = [...fields.keys(), ...Object.keys(FACETS), "min_price_cut"].filter(
-    (name) => key(fields.getAll(name)) !== key(shown.getAll(name)),
-  );
+  const names = [
+    ...fields.keys(),
+    ...Object.keys(FACETS),
+    "min_price_cut",
+    "back_on_market",
+  ].filter((name) => key(fields.getAll(name)) !== key(shown.getAll(name)));
   /** @type {import("../core/navigation.js").Changes} */
   const changes = {};
   let kept = "";
@@ -108,27 +114,29 @@ export function openFilters(facets, terms, update) {
     const values = [...new Set([...chosen, ...[...counts.keys()].slice(0, FACET_VALUES_MAX)])];
     if (!values.length) return nothing;
     const boxes = values.map((value) => {
-      const count = counts.get(value);
-      const text = html`${name === "zip" ? value : caption([name, value])} <small>${count && number(count)}</small>`;
+      const listings = counts.get(value);
+      const text = html`${name === "zip" ? value : caption([name, value])} <small>${listings && number(listings)}</small>`;
       return checkbox(name, value, text, chosen.includes(value));
     });
     return html`<fieldset><legend>${label}</legend><div class="checks">${boxes}</div></fieldset>`;
   }
 
   const cut = filters.get("min_price_cut");
-  const hasHistory = Boolean(facets?.back_on_market);
-  const ranges = Object.entries(
-    hasHistory ? { ...RANGES, days_on_market: "Days on the market" } : RANGES,
+  const ranges = Object.entries(RANGES);
+  // A list of the comps service has only offers, none of which has been sold.
+  const limits = Object.entries(COUNTS).filter(
+    ([name]) => name !== "sold_within_days" || !facets?.distressed,
   );
-  const [count, countLabel] = hasHistory
-    ? ["min_cuts", "Number of price cuts, at least"]
-    : ["sold_within_days", "Sold within (days)"];
+  /** @param {[string, string]} count */
+  const count = ([name, label]) =>
+    html`<label>${label}<input type="number" min="0" name=${name} value=${filters.get(name) ?? ""}></label>`;
   openDialog({
     title: "Filters",
     action: "Show homes",
     body: html`<div class="ranges">${ranges.map((one) => range(one, filters))}
-        <label>${countLabel}<input type="number" min="0" name=${count} value=${filters.get(count) ?? ""}></label></div>
+        ${limits.map(count)}</div>
       ${checkbox("min_price_cut", cut ?? "1", "Only homes with a price cut", Boolean(cut))}
+      ${checkbox("back_on_market", "true", caption(["back_on_market", "true"]), filters.get("back_on_market") === "true")}
       ${Object.entries(FACETS).map(facet)}`,
     submit(fields) {
       for (const [name, label] of ranges) {

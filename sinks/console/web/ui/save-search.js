@@ -33,12 +33,14 @@ export const saveLabel = () => (query().has("edit") ? "Update search" : "Save se
  * @param {FormData} fields
  * @param {SavedSearch} [old]
  * @param {URLSearchParams} [terms]
+ * @param {boolean} [isRanked] Whether the list came from the comps service, which must then judge the
+ *   history of each home for the emails too.
  */
-async function save(filters, fields, old, terms) {
+async function save(filters, fields, old, terms, isRanked) {
   const name = `${fields.get("name")}`.trim();
   if (!fields.has("events")) throw new Error("Choose at least one kind of update.");
   const conditions = [...filters].filter(([filter]) =>
-    [...ACTIVITY, ...TARGET_NAMES].includes(filter),
+    [...(isRanked ? ACTIVITY : []), ...TARGET_NAMES].includes(filter),
   );
   const strategy = new URLSearchParams([...(terms ?? []), ...conditions]);
   const isValued = terms || fields.getAll("events").includes("opportunity");
@@ -102,7 +104,8 @@ export async function saveSearch(filters, { events, omitted, mapArea, terms }) {
   openDialog({
     title: saveLabel(),
     action: "Save",
-    submit: (fields) => save(filters, fields, old, terms),
+    submit: (fields) =>
+      save(filters, fields, old, terms, Boolean(terms) || events.includes("opportunity")),
     body: html`<div class="badges">${captions.map((text) => badge(text))}</div>
       ${omitted.length ? html`<p class="notice warn">Emails will not be filtered by: ${omitted.join(", ")}.</p>` : nothing}
       <label>Name <input name="name" required maxlength="60" pattern=".*[^ .].*"

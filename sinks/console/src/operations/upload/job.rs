@@ -72,7 +72,7 @@ pub(super) async fn start(
     upload: &Upload,
 ) -> anyhow::Result<Child> {
     let mut command = launcher.command("load")?;
-    command.arg("--for-console").arg(&files.content);
+    command.args(["--for-console", "--track-history"]).arg(&files.content);
     add_options(&mut command, &upload.options);
     if let Some(mapping) = &upload.mapping {
         fs::write(&files.mapping, mapping).await.context("cannot write the mapping")?;

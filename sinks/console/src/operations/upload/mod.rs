@@ -8,6 +8,7 @@
 //! own: the task finds the stage, and the command finds its checkpoint.
 
 pub(crate) mod handlers;
+mod hold;
 mod job;
 mod state;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use self::state::{Outcome, Stage, State, Upload, outdated};
 use super::command::Launcher;
 use super::state_file;
 use crate::reply::ApiResult;
+use crate::service::Service;
 
 const STATE_FILE: &str = "uploads.json";
 /// A copy of the history, which has the mappings. Unlike the state, it does not depend on other
@@ -170,7 +172,7 @@ impl Uploads {
     }
 
     /// Runs the commands that the stages call for, until the future is dropped.
-    pub(super) async fn run(self: &Arc<Uploads>) {
+    pub(super) async fn run(self: &Arc<Uploads>, alerts: Option<&Service>) {
         let mut changes = self.state.subscribe();
         changes.mark_changed();
         while changes.changed().await.is_ok() {
@@ -180,7 +182,9 @@ impl Uploads {
             if let Some(upload) = upload
                 && matches!(upload.stage, Stage::Suggesting | Stage::Checking | Stage::Loading)
             {
-                let outcome = self.work(&upload, revision).await.unwrap_or_else(|error| Outcome {
+                let alerts = alerts.filter(|_| upload.stage == Stage::Loading);
+                let outcome = hold::during(alerts, self.work(&upload, revision)).await;
+                let outcome = outcome.unwrap_or_else(|error| Outcome {
                     error: Some(format!("{error:#}")),
                     ..Outcome::default()
                 });
