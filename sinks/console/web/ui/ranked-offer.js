@@ -52,6 +52,8 @@ export const offerCard = (
   terms,
 ) => {
   const { days_on_market: days, cuts, back_on_market: isBack } = activity;
+  // Other pages count only the current listing, so a longer total must say what it includes.
+  const earlier = (days ?? 0) > (home.days_on_market ?? Infinity) ? ", with earlier listings" : "";
   const edits = savedEdits(id);
   const isEdited = edits.size > 0;
   for (const [name, value] of terms) edits.set(name, value);
@@ -72,7 +74,7 @@ export const offerCard = (
     ${isEdited ? html`<p class="note">The ranking does not use your saved valuation of this home.</p>` : nothing}
     ${annotations(home)}
     <div class="heading"><div class="badges">${doubts.map((name) => badge(DOUBTS[name] ?? capitalize(name), "warn"))}
-        ${days == null ? nothing : badge(`${plural(days, "day")} listed`)}
+        ${days == null ? nothing : badge(`${plural(days, "day")} listed${earlier}`)}
         ${cuts ? badge(plural(cuts, "price cut")) : nothing}${isBack ? badge("Back on the market") : nothing}</div>
       ${triageButtons(home)}</div></article>`;
 };
