@@ -175,12 +175,12 @@ mod tests {
     #[test]
     fn tenures_and_due_comparisons_match_the_stored_format() {
         let tenure = Tenure { leader: (2, Era(3)), first: TimeMs(4), last: TimeMs(5) };
-        assert_eq!(encode(&tenure), [1, 4, 0, 0, 0, 2, 3, 4, 5]);
-        assert_eq!(encode(&vec![tenure]), [1, 5, 0, 0, 0, 1, 2, 3, 4, 5]);
+        assert_eq!(encode(&tenure), [1, 5, 0, 0, 0, 1, 2, 3, 4, 5]);
+        assert_eq!(encode(&vec![tenure]), [1, 6, 0, 0, 0, 1, 1, 2, 3, 4, 5]);
         assert_eq!(decode(&encode(&tenure)), Ok(tenure));
         let next = ComparisonCursor { slot: 7, key: vec![8] };
         let due = DueComparison { begun: TimeMs(6), next };
-        assert_eq!(encode(&due), [1, 4, 0, 0, 0, 6, 7, 1, 8]);
+        assert_eq!(encode(&due), [1, 5, 0, 0, 0, 1, 6, 7, 1, 8]);
         assert_eq!(decode(&encode(&due)), Ok(due));
     }
 }
