@@ -10,6 +10,8 @@ use platbook_valuation::Sale;
 use platbook_valuation::internal::{Change, PriceIndex};
 use serde::Serialize;
 
+use super::recent::{QUARTER_DAYS, YEAR_DAYS};
+
 const MARKET_ZIPS: u32 = 100;
 /// A region with more markets borrows only from its own ZIPs, because there are too many others.
 const MARKETS_MAX: usize = 4;
@@ -19,6 +21,9 @@ const LAG_DAYS_MAX: i32 = 91;
 const WIDTH_MAX: f64 = 0.3;
 /// The share of a place's sales that must lie in markets with an index.
 const COVERED_MIN: f64 = 0.8;
+/// The days over which the sales of the earlier quarter must spread, and their middle half.
+const SPAN_DAYS_MIN: i32 = 45;
+const MIDDLE_DAYS_MIN: i32 = 14;
 
 #[derive(Debug, Serialize)]
 pub(super) struct ChangeInterval {
@@ -48,12 +53,28 @@ fn by_market(sales: impl Iterator<Item = Sale>) -> BTreeMap<u32, Vec<Sale>> {
     markets
 }
 
+/// Returns whether the sales on `days` cover the quarter a year before the latest of them.
+///
+/// An export of one year reaches a few days into that quarter. Those days may have enough sales,
+/// but they say nothing about the rest of it, and a stray older sale does not change that.
+fn covers_both_years(days: impl Iterator<Item = i32> + Clone) -> bool {
+    let Some(last) = days.clone().max() else { return false };
+    let earlier = |day: &i32| (0..=QUARTER_DAYS).contains(&(last - YEAR_DAYS - day));
+    let mut days = Vec::from_iter(days.filter(earlier));
+    days.sort_unstable();
+    let Some(end) = days.len().checked_sub(1) else { return false };
+    let span = |omitted: usize| days[end - omitted] - days[omitted];
+    span(0) >= SPAN_DAYS_MIN && span(days.len() / 4) >= MIDDLE_DAYS_MIN
+}
+
 pub(super) struct Indexes(BTreeMap<u32, PriceIndex>);
 
 impl Indexes {
     pub(super) fn fit(sales: impl Iterator<Item = Sale>, until: Date) -> Indexes {
         let fit = |(market, sales): (u32, Vec<Sale>)| Some((market, PriceIndex::fit(&sales)?));
-        let fitted = by_market(sales).into_iter().filter_map(fit);
+        let mut markets = by_market(sales);
+        markets.retain(|_, sales| covers_both_years(sales.iter().map(|sale| sale.day)));
+        let fitted = markets.into_iter().filter_map(fit);
         Indexes(fitted.filter(|(_, index)| until.0 - index.last_day() <= LAG_DAYS_MAX).collect())
     }
 
@@ -76,5 +97,22 @@ impl Indexes {
         }
         let [p10, change, p90] = total.fractions().map(|exact| (exact * 1e4).round() / 1e4);
         (p90 - p10 <= WIDTH_MAX).then_some((change, ChangeInterval { p10, p90, borrowed }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_annual_change_needs_most_of_the_earlier_quarter() {
+        // Four sales a day for so many days, and single ones of the other ages.
+        let covers = |days: i32, strays: &[i32]| {
+            let ages = (0..4 * days).map(|n| n / 4).chain(strays.iter().copied());
+            covers_both_years(ages.map(|age| 20_000 - age))
+        };
+        assert!(covers(456, &[]) && covers(420, &[]));
+        assert!(!covers(365, &[]) && !covers(368, &[]) && !covers(395, &[]));
+        assert!(!covers(368, &[420, 450]));
     }
 }

@@ -202,7 +202,10 @@ mod tests {
         let sale = |ago: i32, price| {
             row(format!(r#""CloseDate":"{}","ClosePrice":{price}"#, Date(20_000 - ago)))
         };
-        let sales = (0..count).flat_map(|n| [sale(n, 600_000), sale(365 + n, 400_000)]);
+        let sales = (0..count).flat_map(|n| {
+            let ago = n * 80 / count;
+            [sale(ago, 600_000), sale(365 + ago, 400_000)]
+        });
         let all = [row(r#""Status":"Active""#.to_string())].into_iter().chain(sales);
         let rows = all.enumerate().map(|(id, row)| (id.to_string(), row)).collect();
         recent::select(&rows, Date(20_050))

@@ -29,7 +29,7 @@ const UNCHECKED_AGE_MAX: Duration = Duration::from_secs(300);
 /// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
 const CONCURRENT_READS: usize = 8;
 pub(super) const YEAR_DAYS: i32 = 365;
-const QUARTER_DAYS: i32 = 91;
+pub(super) const QUARTER_DAYS: i32 = 91;
 
 /// The active listings of a ZIP, and its recent sales.
 pub(super) type Recent = Arc<Vec<Home>>;

@@ -13,6 +13,8 @@ import { sorted, sorting } from "../ui/sorting.js";
 import { empty, loaded, toast } from "../ui/states.js";
 
 const POLL_MS = 60_000;
+const NO_ANNUAL_CHANGE =
+  "An annual change needs enough sales in the last three months and a year earlier.";
 const ANNUAL_CHANGE = `The annual change compares like homes in the last three months and a year earlier,
   and is followed by its 80% range. A place marked “wider area” has few sales, and mostly follows the
   ZIPs around it.`;
@@ -105,7 +107,7 @@ const rankingView = ({ cities, zips, until, pending, partial }, choose) => {
     ${table(columns, sorted(places, order).map(cells), [], heading)}
     <p class="note">Prices and sale-to-list ratios are medians of the year to ${date(until)}, the latest sale in
       any of these places; a ZIP's own page counts back from its own latest sale.
-      ${places.some((place) => place.annual_change != null) ? ANNUAL_CHANGE : nothing}
+      ${places.some((place) => place.annual_change != null) ? ANNUAL_CHANGE : NO_ANNUAL_CHANGE}
       Months of supply divide the homes for sale by the past year's monthly sales.
       Days on market describe the homes for sale. Figures can be five minutes old.</p></section>`;
 };
