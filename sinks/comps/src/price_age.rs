@@ -50,13 +50,24 @@ impl PriceAge {
         today.checked_sub(self.listed_on?)?.try_into().ok()
     }
 
-    /// Like [`PriceAge::days`], but `None` if the listing shows a change that nothing dates.
+    /// Returns the days for which the price is known to have stood, or `None` if the listing shows
+    /// a change that nothing dates.
     pub(crate) fn known_days(self, listing: &Listing<'_>, today: i32) -> Option<u32> {
         let differs =
             |field| listing.money(field).is_some_and(|it| Some(it) != listing.list_price());
         let has_changed = differs(Field::OriginalListPrice) || differs(Field::PreviousListPrice);
         let is_dated = self.changed_on.is_some() || self.is_undated_change;
-        (is_dated || !has_changed).then(|| self.days(today))
+        if is_dated || has_changed {
+            return is_dated.then(|| self.days(today));
+        }
+        if listing.money(Field::OriginalListPrice).is_some() {
+            return Some(self.days(today));
+        }
+        // The price may have changed at any time before the earliest version that is known.
+        let written_at = TimeMs(self.written_at);
+        let seen_at = listing.modified_at().map_or(written_at, |at| at.min(written_at));
+        let since = self.listed_on.unwrap_or(i32::MIN).max(Date::of(seen_at).0);
+        Some(today.saturating_sub(since).try_into().unwrap_or(0))
     }
 
     pub(crate) fn days(self, today: i32) -> u32 {
@@ -87,6 +98,19 @@ mod tests {
         let loaded = version(50, "");
         let seen = version(70, "").after(Some(loaded), true);
         assert_eq!([loaded, seen].map(|age| age.known_days(&listing, 20_100)), [None, Some(30)]);
+    }
+
+    #[test]
+    fn a_price_is_dated_back_to_the_listing_only_if_it_is_the_original_one() {
+        // The home was listed 100 days ago, and first written 50 days ago.
+        let days = |more: &str| {
+            let body = format!(r#"{{"ListPrice":390000{more}}}"#);
+            version(50, "").known_days(&platbook_listing::read(body.as_bytes()), 20_100)
+        };
+        let modified = |day| format!(r#","ModificationTimestamp":"{}T09:00:00Z""#, Date(day));
+        assert_eq!(days(""), Some(50));
+        assert_eq!(days(r#","OriginalListPrice":390000"#), Some(100));
+        assert_eq!([20_030, 20_090].map(|day| days(&modified(day))), [Some(70), Some(50)]);
     }
 
     #[test]

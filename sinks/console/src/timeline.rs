@@ -85,15 +85,7 @@ pub(crate) fn events(versions: &[Snapshot]) -> Vec<Event> {
     }
     let Some(oldest) = versions.first() else { return Vec::new() };
     let first = oldest.first();
-    let mut events = Vec::new();
-    if first.listed_on.is_none()
-        && first.asking == oldest.asking
-        && oldest.status.is_none_or(|status| status == Status::Active)
-    {
-        events.push(event(first.modified_on, "First seen", first.asking));
-    } else if first.listed_on.is_some() || first.asking.is_some() {
-        events.push(event(first.listed_on, "Listed", first.asking));
-    }
+    let mut events = opening(oldest);
     for (before, after) in std::iter::once(&first).chain(versions).zip(versions) {
         // A date that did not change with the value belongs to an earlier event.
         let fresh = |old, new: Option<Date>| new.filter(|_| new > old).or(after.modified_on);
@@ -115,6 +107,29 @@ pub(crate) fn events(versions: &[Snapshot]) -> Vec<Event> {
         events.extend(status.map(|(name, price)| event(day, name, price)));
     }
     events
+}
+
+/// Returns the events that establish the first known price of a listing.
+fn opening(oldest: &Snapshot) -> Vec<Event> {
+    let Snapshot { listed_on, modified_on, asking, .. } = *oldest;
+    let first_price = oldest.first().asking;
+    let is_on_offer = oldest.status.is_none_or(|status| status == Status::Active);
+    let is_from_first_day = modified_on.is_some() && modified_on <= listed_on;
+    let is_dated_or_changed = listed_on.is_some() || first_price != asking || !is_on_offer;
+    if is_from_first_day || oldest.original.is_some() && is_dated_or_changed {
+        return vec![event(listed_on, "Listed", first_price)];
+    }
+    // The price may have changed at any time before this version, so it is not that of the listing.
+    let seen = match oldest.repriced_on {
+        Some(day) if asking.is_some() && Some(day) > listed_on => {
+            event(Some(day), "New price", asking)
+        }
+        _ if is_on_offer => event(modified_on.or(oldest.stored_on), "First seen", asking),
+        _ => event(None, "Asking price", asking),
+    };
+    let listed = listed_on.map(|day| event(Some(day), "Listed", None));
+    let is_informative = asking.is_some() || is_on_offer && listed.is_none();
+    listed.into_iter().chain(is_informative.then_some(seen)).collect()
 }
 
 fn price_event(before: Option<Price>, after: Option<Price>) -> Option<&'static str> {
@@ -183,7 +198,8 @@ mod tests {
     #[test]
     fn events_have_the_dates_of_the_provider_and_a_sale_has_its_closing_price() {
         let found = timeline(&[
-            json!({"StandardStatus": "Active", "ListPrice": 750_000, "OnMarketDate": "2023-08-01"}),
+            json!({"StandardStatus": "Active", "ListPrice": 750_000, "OnMarketDate": "2023-08-01",
+                "ModificationTimestamp": "2023-08-01"}),
             json!({"ListPrice": 720_000, "PriceChangeTimestamp": "2023-09-01T10:00:00Z"}),
             json!({"ListPrice": 1, "MlgCanView": false, "ModificationTimestamp": "2023-10-05"}),
             json!({"ListPrice": 699_000, "MlgCanView": true}),
@@ -226,8 +242,30 @@ mod tests {
     }
 
     #[test]
+    fn a_price_is_that_of_the_listing_day_only_if_that_is_stated_or_was_seen() {
+        let first = |more: Value| {
+            let mut body =
+                json!({"Status": "Active", "ListPrice": 400_000, "OnMarketDate": "2023-08-01"});
+            body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            timeline(&[body]).join(", ")
+        };
+        // The version was stored on 4 October 2024.
+        assert_eq!(first(json!({})), "2023-08-01 Listed null, 2024-10-04 First seen $400,000");
+        assert_eq!(
+            first(json!({"PriceChangeTimestamp": "2023-09-01T10:00:00Z"})),
+            "2023-08-01 Listed null, 2023-09-01 New price $400,000"
+        );
+        for known in [
+            json!({"OriginalListPrice": 400_000}),
+            json!({"ModificationTimestamp": "2023-08-01T10:00:00Z"}),
+        ] {
+            assert_eq!(first(known), "2023-08-01 Listed $400,000");
+        }
+    }
+
+    #[test]
     fn an_old_sale_gets_no_invented_date_or_price() {
         let sale = json!({"Status": "Sold", "ListPrice": 300_000, "CloseDate": "2009-05-01"});
-        assert_eq!(timeline(&[sale]), ["null Listed $300,000", "2009-05-01 Sold null"]);
+        assert_eq!(timeline(&[sale]), ["null Asking price $300,000", "2009-05-01 Sold null"]);
     }
 }

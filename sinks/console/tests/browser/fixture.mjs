@@ -105,7 +105,12 @@ export async function writeExamples() {
       GarageSpaces: 1,
       Media: [{ MediaURL: "https://pictures.example/1.jpg" }],
     }),
-    home("sold", { ListPrice: 699_000, OnMarketDate: "2024-08-01", Latitude: 47.66 }),
+    home("sold", {
+      OriginalListPrice: 699_000,
+      ListPrice: 699_000,
+      OnMarketDate: "2024-08-01",
+      Latitude: 47.66,
+    }),
     home("reduced", { ListPrice: 833_000, OnMarketDate: daysAgo(20), Latitude: 47.69 }),
     home("rental", { PropertyType: "Residential Lease", ListPrice: 2400 }),
     home("markup", {

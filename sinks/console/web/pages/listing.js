@@ -99,7 +99,7 @@ const priceHistory = (home, timeline) => {
     const fraction = price && before?.unit === price.unit && price.amount / before.amount - 1;
     return [
       day ? date(day) : "Date unknown",
-      event,
+      event === "First seen" && price ? "First seen at" : event,
       price ? html`${price.text} <small>${fraction ? change(fraction) : ""}</small>` : MISSING,
     ];
   });
