@@ -77,6 +77,7 @@ pub(crate) type Rank = u128;
 #[derive(Clone)]
 pub(crate) struct Ranked {
     pub(crate) rank: Rank,
+    pub(crate) key: Key,
     pub(crate) opportunity: Arc<Opportunity>,
     pub(crate) discount: f64,
     pub(crate) flagged_at: u64,

@@ -23,6 +23,7 @@ mod screening;
 mod selection;
 mod status;
 mod subject;
+mod worth;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

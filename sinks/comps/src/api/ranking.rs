@@ -15,6 +15,7 @@ use super::forward::Task;
 use super::order::{Order, Standing};
 use super::params::Params;
 use super::selection::Selection;
+use super::worth::{Appraiser, Worth};
 use super::{App, Result, not_ready, unreadable};
 use crate::engine::{Board, Rank, Ranked};
 use crate::origin;
@@ -27,7 +28,8 @@ const LIMIT: usize = 20;
 const LIMIT_MAX: usize = 100;
 const BRIEFS_MAX: usize = 10_000;
 /// The parameters that affect neither the selection nor its order.
-const PRESENTATION: [&str; 5] = ["cursor", "limit", "format", "min_at", "comparables"];
+const PRESENTATION: [&str; 6] =
+    ["cursor", "limit", "format", "min_at", "comparables", "with_value"];
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Format {
@@ -46,6 +48,7 @@ pub(super) struct Ranking {
     after: Rank,
     limit: usize,
     pub(super) format: Format,
+    with_value: bool,
 }
 
 /// What is known about an opportunity without reading its listing.
@@ -58,6 +61,8 @@ pub(super) struct Brief {
     discount: f64,
     area: Option<u64>,
     flagged_at: u64,
+    #[serde(flatten)]
+    worth: Option<Worth>,
 }
 
 /// The matches in some markets: their number, and one more than a page of them.
@@ -93,7 +98,21 @@ impl Task for Ranking {
         let order = params.choice("sort", &orders)?;
         let flagged_since = params.number("flagged_since", 0..=u64::MAX)?.unwrap_or(0);
         let places = profile::localities(&selection.filter);
-        Ok(Ranking { selection, places, name, order, flagged_since, after, limit, format })
+        let with_value = params.choice("with_value", &[("false", false), ("true", true)])?;
+        if with_value && format != Format::Brief {
+            return Err(bad("`with_value` requires `format=brief`"));
+        }
+        Ok(Ranking {
+            selection,
+            places,
+            name,
+            order,
+            flagged_since,
+            after,
+            limit,
+            format,
+            with_value,
+        })
     }
 
     fn market(_: &App, market: &MarketId) -> Option<MarketId> {
@@ -128,11 +147,16 @@ impl Task for Ranking {
             best.sort_by_key(|one| one.rank);
             best.truncate(self.limit + 1);
         }
-        Ok(vec![Part { total, best: best.iter().map(|one| (one.rank, brief(one))).collect() }])
+        let mut appraiser = self.with_value.then(|| Appraiser::new(app, &self.selection));
+        let briefs = best.iter().map(|one| {
+            let worth = appraiser.as_mut().map_or(Ok(None), |it| it.worth(one));
+            Ok((one.rank, brief(one, worth.map_err(unreadable)?)))
+        });
+        Ok(vec![Part { total, best: briefs.collect::<Result<_>>()? }])
     }
 }
 
-fn brief(Ranked { opportunity, discount, flagged_at, .. }: &Ranked) -> Brief {
+fn brief(Ranked { opportunity, discount, flagged_at, .. }: &Ranked, worth: Option<Worth>) -> Brief {
     Brief {
         id: opportunity.id.to_string(),
         at: opportunity.profile.place.map(|place| [place.lat, place.lon]),
@@ -140,6 +164,7 @@ fn brief(Ranked { opportunity, discount, flagged_at, .. }: &Ranked) -> Brief {
         discount: round(*discount, 4),
         area: opportunity.profile.measure(Measure::Area),
         flagged_at: *flagged_at,
+        worth,
     }
 }
 
@@ -212,7 +237,13 @@ impl Ranking {
                 id_hash: *key as u64,
             };
             let rank = standing.rank(self.order);
-            Some(Ranked { rank, opportunity: one.clone(), discount: flag.discount, flagged_at })
+            Some(Ranked {
+                rank,
+                key: *key,
+                opportunity: one.clone(),
+                discount: flag.discount,
+                flagged_at,
+            })
         });
         let mut selected: Vec<_> = selected.collect();
         selected.sort_unstable_by_key(|one| (one.opportunity.zip, one.rank));

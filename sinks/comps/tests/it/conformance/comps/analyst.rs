@@ -44,12 +44,27 @@ async fn an_analyst_can_tell_bargains_from_problems_and_edit_a_valuation() {
     store.write(&[&closed[..], &homes].concat()).await;
     let service = store.comps("comps", "");
     service.settle().await;
+    check_briefs(&service, &homes).await;
     check_lists(&store, &service, &homes[2]).await;
     check_reasons(&store, &service, &homes).await;
     check_overrides(&service, &homes[0], &closed).await;
     check_rents(&store, &service, &homes[0], &closed).await;
     strategy::check(&store, &service, &homes[0]).await;
     service::check_documentation(&service, "ruin").await;
+}
+
+/// A map draws briefs and a card draws the valuation, so their values must be the same.
+async fn check_briefs(service: &Service, homes: &[Value]) {
+    let page = service.get("/v1/opportunities?kind=all&format=brief&with_value=true").await;
+    let briefs = page["briefs"].as_array().unwrap();
+    assert_eq!(briefs.len(), 5, "{page}");
+    for brief in briefs {
+        let home = homes.iter().find(|home| home["ListingKey"] == brief["id"]).unwrap();
+        let valuation = service.estimate(home, "").await;
+        assert_eq!(brief["value"], valuation["value"]["price"], "{brief}");
+        assert_eq!(brief["after_repair"], valuation["after_repair"]["value"]["price"], "{brief}");
+        assert_eq!(brief["doubtful"], !["fresh", "stale"].contains(&id(home)), "{brief}");
+    }
 }
 
 async fn check_lists(store: &Store, service: &Service, stale: &Value) {
