@@ -23,13 +23,21 @@ interface About {
   /** When the listings were last changed or uploaded, in Unix milliseconds. */
   updated?: number | null;
   sign_in: { email: boolean; oidc: boolean; origin: string } | null;
+  /** Whether pages show any photos. */
+  photos: boolean;
   map: {
     outlines: boolean;
     attribution: string | null;
     tiles?: string;
+    tiles_attribution?: string | null;
     offered_tiles?: string;
     archive_zoom?: number;
   };
+}
+
+interface Streets {
+  tiles: string;
+  attribution: string | null;
 }
 
 interface Price {
@@ -151,7 +159,7 @@ interface Estimate {
   p90: number;
   /** The next two are absent while the comps service is of an earlier release. */
   value?: MarketValue | null;
-  inputs?: Inputs;
+  inputs?: Inputs | null;
   /** The result of the terms in the request, or in a list that of the user's saved ones. */
   offer?: Outcome;
   asking_price: number | null;
@@ -169,6 +177,8 @@ interface Estimate {
   suspect_words?: string[];
   kind: "bargain" | "renovation" | null;
   flagged_at: number | null;
+  days_on_market: number | null;
+  activity?: RankedOffer["activity"] | null;
   facts: Facts;
   after_repair:
     | (Pick<Estimate, "estimate" | "p10" | "p90" | "value" | "discount" | "level" | "confidence"> &
@@ -245,6 +255,10 @@ interface Lead {
   discount: number;
   area: number | null;
   flagged_at: number;
+  /** The next three are absent if comps has not valued the home for this list. */
+  value?: number;
+  after_repair?: number | null;
+  doubtful?: boolean;
 }
 
 type EntryKind = "notes" | "dismissals" | "valuations" | "visits";
@@ -428,8 +442,8 @@ interface Operations {
   quarantine: Part<Quarantine>;
   suspects: Part<{ items: { id: string; reason: string }[] }>;
   reports: Part<{ name: string; at: number }[]>;
-  search: { verified?: Verification; next?: { listings: number } } | null;
-  comps: { verified?: Verification } | null;
+  search: { verified?: Verification | null; next?: { listings: number } | null } | null;
+  comps: { verified?: Verification | null } | null;
   warehouse: Verification | null;
   busy: [zip: string, changes: number][];
 }

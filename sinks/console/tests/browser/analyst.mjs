@@ -131,7 +131,7 @@ async function checkNewHomes(page) {
 
 async function checkShortlist(page) {
   await page.goto(`${urls.web}/opportunities?show=shortlist`);
-  await see(row(page, "keeper"), "Below comps");
+  await see(row(page, "keeper"), "below market value");
   await amend("keeper", { StandardStatus: "Pending" });
   await see(row(page, "keeper"), "Not flagged now");
   await page.reload();
@@ -271,7 +271,8 @@ export function analystTests() {
       return prices.length > 3 && prices.every((price, at) => !at || prices[at - 1] <= price);
     });
     await page.goto(`${urls.web}/listing/ruin`);
-    await see(page, "Listed");
+    await see(page, "First seen at");
+    assert.doesNotMatch(await page.locator("tr", { hasText: "Listed" }).innerText(), /\$/);
     assert.equal(await page.getByText("555-0100").count(), 0);
   });
 

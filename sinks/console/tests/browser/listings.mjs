@@ -2,11 +2,32 @@
 import assert from "node:assert/strict";
 
 import { it } from "node:test";
+import { gapLabel, gapText, isGap } from "../../web/core/leads.js";
 import { audit, exported, follow, press, search, see, visit } from "./chromium.mjs";
 import { home, startConsole } from "./fixture.mjs";
 import { amend, json, kill, until, urls, write } from "./site.mjs";
+import { checkTypes } from "./types.mjs";
+
+/** The cards lead with their gaps, which are those of their pins and decide their order. */
+async function checkGaps(page) {
+  const { briefs } = await json(`${urls.web}/api/leads?zip=98103`);
+  const gaps = [];
+  for (const card of await page.locator(".opportunity").all()) {
+    const id = await card.getAttribute("data-home");
+    const text = (await card.innerText()).replace(/\s+/g, " ");
+    const { price, value, doubtful } = briefs.find((brief) => brief.id === id);
+    const gap = 1 - price / value;
+    assert(text.includes(`${gapText(gap)} Asking`), text);
+    assert(isGap(gap) || !/Bargain|Strong/.test(text), text);
+    if (!doubtful && isGap(gap)) gaps.push(gap);
+  }
+  assert(gaps.length > 1 && gaps.every((gap, at) => !at || gap <= gaps[at - 1]), `${gaps}`);
+  await see(page.locator(".pin"), gapLabel(gaps[0]));
+}
 
 export function listingTests() {
+  it("receives responses of the types that its scripts assume", checkTypes);
+
   it("lets an analyst find an opportunity, inspect its comparables, compare and export", async () => {
     const page = await visit(`${urls.web}/opportunities`);
     await search(page, "98103");
@@ -16,7 +37,7 @@ export function listingTests() {
     const csv = await exported(page);
     assert.match(csv, /^"bargain",.*,480000,/m);
     assert.match(csv, /"(strong|possible)",[\d.]+,"\d{4}-\d\d-\d\d"/);
-    await see(page, /(Strong|Possible) opportunity/);
+    await checkGaps(page);
     await see(page, " adjusted)");
     assert(csv.includes(`"'=1+1;'@A1`), csv);
     await follow(page, "25474 Rainier St N");

@@ -20,7 +20,7 @@ export const ACTIVITY = ["min_days_on_market", "max_days_on_market", "min_cuts",
 
 /** @type {Record<string, string>} */
 export const KINDS = {
-  bargain: "Bargains",
+  bargain: "No known repairs",
   renovation: "Renovation candidates",
   all: "Both kinds",
 };

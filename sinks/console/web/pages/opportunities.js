@@ -12,8 +12,9 @@ import { downloadCsv } from "../core/csv.js";
 import { entries, hasEntries, isDismissed, loadEntries } from "../core/entries.js";
 import { readEstimates } from "../core/estimates.js";
 import { caption, filtersOf, KINDS } from "../core/filters.js";
-import { MISSING, money, number, percent, plural, shortMoney } from "../core/format.js";
+import { MISSING, money, number, plural, shortMoney } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
+import { bestFirst, gapLabel, gapOf, gapText, isGap } from "../core/leads.js";
 import { query, setQuery } from "../core/navigation.js";
 import { watchRelistings } from "../core/relistings.js";
 import { continueVisit, isUnseen, isVisitKnown, recordDisplayed } from "../core/visit.js";
@@ -40,8 +41,8 @@ import { staleNotice } from "../ui/valuation.js";
 
 /**
  * @typedef {import("../ui/controls.js").Update} Update
- * @typedef {Pick<Lead, "id" | "at"> & {[F in "price" | "discount" | "area" | "flagged_at"]?:
- *   Maybe<number>}} Listed An opportunity, or a shortlisted home that need not be one.
+ * @typedef {Pick<Lead, "id" | "at" | "doubtful"> & {[F in Exclude<keyof Lead, "id" | "at" |
+ *   "doubtful">]?: Maybe<number>}} Listed An opportunity, or a shortlisted home that need not be one.
  * @typedef {Partial<Estimate> & {card: Card}} ExportedRow
  * @typedef {{label: string, includes(lead: Omit<Listed, "at">): boolean, isKnown(): boolean}} Pile
  */
@@ -50,9 +51,9 @@ import { staleNotice } from "../ui/valuation.js";
 const POLL_MS = 10_000;
 const EXPORT_ROWS_MAX = 10_000;
 const SORTS = {
-  "Below comps": "-discount",
+  "Gap to value": "-gap",
   Asking: "price",
-  "Comps estimate": "-estimate",
+  "Market value": "-value",
   Area: "-area",
   Flagged: "-flagged_at",
 };
@@ -88,6 +89,21 @@ const PILES = {
 };
 const pile = () => Object.keys(PILES).find((name) => name === query().get("show")) ?? "open";
 const order = () => query().get("sort") ?? "";
+const usesRepairs = () => ["renovation", "all"].includes(`${query().get("kind")}`);
+
+/**
+ * Gives each home the value under which it is listed and its gap, and applies the page's order.
+ * @template {Omit<Listed, "at">} T
+ * @param {T[]} homes
+ */
+function ordered(homes) {
+  const all = homes.map((home) => {
+    const repaired = usesRepairs() ? home.after_repair : null;
+    const value = repaired ?? home.value;
+    return { ...home, value, gap: gapOf(home.price, value), isAfterRepair: repaired != null };
+  });
+  return sorted(bestFirst(all), order());
+}
 
 /**
  * Returns the shortlisted homes, whatever their status and the page's filters.
@@ -144,36 +160,48 @@ const opportunityRows = async (signal) => {
   return { rows, total: pages[0].total };
 };
 
-/** @param {AbortSignal} signal */
-async function exportCsv(signal) {
+/** @type {(leads: Lead[], signal: AbortSignal) => Promise<void>} */
+const exportCsv = async (leads, signal) => {
   toast("Preparing the export…");
   const found = await (pile() === "shortlist" ? shortlistRows : opportunityRows)(signal);
+  const doubtful = new Set(leads.filter((lead) => lead.doubtful).map(({ id }) => id));
   const all = found.rows.map((row) => ({
-    ...row,
+    row,
     id: row.card.id,
     price: row.card.listing.Price?.amount,
     area: row.card.listing.LivingArea,
+    discount: row.discount,
+    flagged_at: row.flagged_at,
+    value: row.value?.price,
+    after_repair: row.after_repair?.level ? row.after_repair.value?.price : null,
+    doubtful: doubtful.has(row.card.id),
   }));
-  const rows = sorted(all.filter(PILES[pile()].includes), order()).map((row) =>
+  const rows = ordered(all.filter(PILES[pile()].includes)).map(({ row }) =>
     Object.values(CSV_COLUMNS).map((value) => value(row)),
   );
   downloadCsv("opportunities.csv", [Object.keys(CSV_COLUMNS), ...rows]);
   toast(`Exported ${number(rows.length)} of ${plural(found.total, "home")}.`);
-}
+};
 
-/** @type {(lead: Listed, signal: AbortSignal) => import("../map/pins.js").Pin[]} */
-const pins = ({ id, at, price, discount }, signal) => {
+/**
+ * @type {(lead: Listed & {gap: number | null, isAfterRepair: boolean}, signal: AbortSignal) =>
+ *   import("../map/pins.js").Pin[]}
+ */
+const pins = ({ id, at, price, flagged_at: flaggedAt, gap, isAfterRepair }, signal) => {
   const popup = () =>
     readCards([id], signal).then(([home]) => (home ? preview(home) : "No longer listed"), failure);
   if (!at) return [];
-  return discount == null
-    ? [{ id, at, label: shortMoney(price), name: "on your shortlist", popup }]
-    : [{ id, at, kind: "accent", label: `−${percent(discount)}`, name: money(price), popup }];
+  if (gap == null) {
+    const name = flaggedAt ? "asking price" : "on your shortlist";
+    return [{ id, at, label: shortMoney(price), name, popup }];
+  }
+  const name = `${money(price)}, ${gapText(gap, isAfterRepair ? "value after repair" : undefined)}`;
+  return [{ id, at, kind: isGap(gap) ? "accent" : undefined, label: gapLabel(gap), name, popup }];
 };
 
 /** @param {Update} update */
 function menus(update) {
-  const kinds = Object.entries({ "": "Below comps", ...KINDS });
+  const kinds = Object.entries({ "": "Cheap as it stands", ...KINDS });
   return html`<div class="menus">
     <button @click=${() => openFilters(FILTER_CHOICES, [], update)}>${icon("filter")}Filters</button>
     ${select("Kind", kinds, query().get("kind"), (kind) => update({ kind }))}
@@ -198,7 +226,6 @@ function save(map) {
  * @param {(name: string) => unknown} heading
  */
 const list = (leads, rows, shortlist, heading) => {
-  const usesRepairs = ["renovation", "all"].includes(`${query().get("kind")}`);
   const items = leads.flatMap((lead) => {
     const { id } = lead;
     const row = rows.get(id);
@@ -207,7 +234,7 @@ const list = (leads, rows, shortlist, heading) => {
     // The list of leads can lag behind the valuation, and omits the homes outside its filters.
     const flaggedAt =
       row?.level || row?.after_repair?.level ? (lead.flagged_at ?? row.flagged_at) : null;
-    const isAfterRepair = usesRepairs && Boolean(row?.after_repair?.level);
+    const isAfterRepair = usesRepairs() && Boolean(row?.after_repair?.level);
     return [{ id, home, row, flaggedAt, isNew: isNew(lead), isAfterRepair }];
   });
   return html`${staleNotice([...rows.values()])}
@@ -271,13 +298,7 @@ export function show(page) {
     const briefs = leads.value?.briefs ?? [];
     const all =
       pile() === "shortlist" ? withShortlist(briefs, shortlist.value ?? new Map()) : briefs;
-    /** @param {Listed} lead */
-    const estimate = ({ price, discount }) =>
-      price && discount != null ? price / (1 - discount) : null;
-    return sorted(
-      all.filter(PILES[pile()].includes).map((lead) => ({ ...lead, estimate: estimate(lead) })),
-      order(),
-    );
+    return ordered(all.filter(PILES[pile()].includes));
   };
   const displayed = () => selected().slice(0, resultCount());
   let requested = "";
@@ -327,6 +348,7 @@ export function show(page) {
     const isFiltered = filtersOf(query()).size > 0;
     return html`<div class="heading">${segments("Show", piles, pile(), (show) => update({ show }))}${menu}</div>
       ${total > briefs.length && !isShortlist ? html`<p class="notice">This page has the best ${number(briefs.length)}. Add a place to see the rest.</p>` : nothing}
+      ${briefs.some(({ value }) => value == null) && !isShortlist ? html`<p class="note">Homes whose pins show a price are not ranked by their gap. Add a place to rank fewer homes.</p>` : nothing}
       ${isShortlist && isFiltered ? html`<p class="note">Filters do not apply to your shortlist.</p>` : nothing}
       ${failure(shortlist.error)}
       ${selected().length ? loaded(details, homes) : shortlist.isLoading ? nothing : emptyPile(total)}
@@ -354,8 +376,8 @@ export function show(page) {
     const content = html`<div class="heading">
         <h1 aria-live="polite">${value ? plural(value.total, "opportunity", "opportunities") : "Opportunities"}</h1>
         <div class="row"><button @click=${() => update({ table: isTable ? null : "1" })}>${isTable ? "Cards and map" : "Table"}</button>
-          <button class="compact" aria-label="Export CSV" ?disabled=${!selected().length} @click=${() => exportCsv(page.signal).catch(toast)}>${icon("download")}<span>Export CSV</span></button></div></div>
-      <p class="lead">Homes priced below their comparables. The gap is a lead, not a profit: <a href="/strategy">rank by your numbers</a>.
+          <button class="compact" aria-label="Export CSV" ?disabled=${!selected().length} @click=${() => exportCsv(value?.briefs ?? [], page.signal).catch(toast)}>${icon("download")}<span>Export CSV</span></button></div></div>
+      <p class="lead">Homes by their gap to the market value. A gap is a lead, not a profit: <a href="/strategy">rank by your numbers</a>.
         <span class="keys"><kbd>J</kbd> <kbd>K</kbd> move${about.alerts ? html`, <kbd>S</kbd> shortlist, <kbd>N</kbd> note, <kbd>D</kbd> dismiss` : nothing}</span></p>
       <div class="chips">${filterChips(update)}</div>${ownDataNotice(own)}${loaded(leads, results)}`;
     const toolbar = html`${box.view()}${menus(update)}${about.alerts ? alert : nothing}`;

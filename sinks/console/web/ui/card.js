@@ -13,11 +13,12 @@ import {
   shortMoney,
 } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
+import { gapText } from "../core/leads.js";
 import { listingPath, withShare } from "../core/navigation.js";
 import { icon } from "./icons.js";
 import { badge } from "./layout.js";
 import { toast } from "./states.js";
-import { caveatBadges, kind, ownEstimate } from "./valuation.js";
+import { caveatBadges, leadBadges, ownEstimate } from "./valuation.js";
 
 const NEW_DAYS = 7;
 const EXCERPT_LEAD = 30;
@@ -131,10 +132,13 @@ function highlighter({ highlights = [] }) {
 }
 
 /** @param {Estimate} valuation */
-const estimateLine = (
-  valuation,
-) => html`<p class="estimate">Estimate ${money(valuation.value?.price)} <small>market value</small>
-  ${kind(valuation)} ${caveatBadges(valuation)} ${ownEstimate(valuation)}</p>`;
+function estimateLine(valuation) {
+  const { value, card } = valuation;
+  const gap = card.listing.Price?.label === "Asking price" ? value?.discount : null;
+  return html`<p class="estimate">Estimate ${money(value?.price)}
+    <small>${gap == null ? "market value" : `asks ${gapText(gap).toLowerCase()}`}</small>
+    ${leadBadges(valuation)} ${caveatBadges(valuation)} ${ownEstimate(valuation)}</p>`;
+}
 
 /** @type {(home: Card, controls?: unknown) => unknown} */
 export const card = (home, controls = actions(home)) => {

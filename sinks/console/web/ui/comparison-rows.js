@@ -13,9 +13,10 @@ import {
   shortMoney,
 } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
+import { caveatReasons } from "../core/leads.js";
 import { qualification } from "../core/offer.js";
 import { price } from "./card.js";
-import { caveatReasons, confidence, difference, gapToValue, reasonList } from "./valuation.js";
+import { confidence, difference, gapToValue, reasons } from "./valuation.js";
 
 /**
  * @typedef {object} Assessment
@@ -114,7 +115,7 @@ const ROWS = [
     ...appended("Caveats", caveats),
     view: ({ evidence }) =>
       evidence && caveatReasons(evidence).length
-        ? reasonList(caveatReasons(evidence), evidence.caveats)
+        ? reasons({ reasons: caveatReasons(evidence), caveats: evidence.caveats })
         : html`<span class="muted">None found</span>`,
     needsEstimate: true,
     isProse: true,

@@ -1,8 +1,9 @@
 // An opportunity as a card, as a table row and as a line of CSV.
 import { toggleFavourite } from "../core/account.js";
 import { entries } from "../core/entries.js";
-import { ago, area, joined, MISSING, money, number, percent, time } from "../core/format.js";
+import { ago, area, joined, MISSING, money, number, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
+import { gapText, isGap } from "../core/leads.js";
 import { listingPath } from "../core/navigation.js";
 import { actions, facts, locality, picture, price, status, title } from "./card.js";
 import { badge } from "./layout.js";
@@ -11,8 +12,8 @@ import { annotations, triageButtons } from "./triage.js";
 import {
   caveatBadges,
   confidence,
-  kind,
-  level,
+  difference,
+  leadBadges,
   ownEstimate,
   rangeBar,
   reasons,
@@ -60,6 +61,7 @@ export const CSV_COLUMNS = {
   value_low: (row) => row.value?.p10,
   value_high: (row) => row.value?.p90,
   after_repair_value: (row) => row.after_repair?.value?.price,
+  gap_to_value: (row) => row.value?.discount,
 };
 
 /** @type {(item: Item) => Estimate | undefined} The figures under which the home is listed. */
@@ -85,15 +87,27 @@ const repairNote = ({ row, isAfterRepair }) =>
       valued at ${money(row.value?.price)}, and its comparables are adjusted to that condition.</p>`
     : nothing;
 
+/** @param {Item} item */
+const reference = ({ isAfterRepair }) => (isAfterRepair ? "value after repair" : "market value");
+
+/** @type {(item: Item, home: Card) => number | null | undefined} A sold home has no gap to act on. */
+const gapIn = (item, home) =>
+  home.listing.Price?.label === "Asking price" ? listed(item)?.value?.discount : null;
+
+/** @type {(item: Item, gap: number) => unknown} */
+const gapFigure = (item, gap) => {
+  const [size, ...rest] = gapText(gap, reference(item)).split(" ");
+  return html`<p class="gap ${isGap(gap) ? "discount" : ""}"><b>${size}</b> <span>${rest.join(" ")}</span></p>`;
+};
+
 /** @type {(item: Item, home: Card) => unknown} */
 const figures = (item, home) => {
   const row = listed(item);
-  const isFlagged = item.flaggedAt && row?.discount != null;
-  return html`<div class="valuation"><dl>
-    ${isFlagged ? html`<div><dt>Below comps</dt><dd class="discount">${percent(row.discount)}</dd></div>` : nothing}
+  const gap = gapIn(item, home);
+  return html`<div class="valuation">${gap == null ? nothing : gapFigure(item, gap)}<dl>
     <div><dt>${home.listing.Price?.label === "Asking price" ? "Asking" : "Price"}</dt><dd>${price(home)}</dd></div>
     ${row && html`<div><dt>${item.isAfterRepair ? "After repair" : "Market value"}</dt><dd>${money(row.value?.price)}</dd></div>`}
-    </dl>${row && rangeBar(row)}</div>${repairNote(item)}${row && html`<div class="evidence pictured"><div>${reasons(row)}</div>${picture(home.listing.Pictures[0])}</div>`}`;
+    </dl>${row && rangeBar(row)}</div>${repairNote(item)}${item.row && html`<div class="evidence pictured"><div>${reasons(item.row)}</div>${picture(home.listing.Pictures[0])}</div>`}`;
 };
 
 /** @type {(item: Item, at: number) => unknown} */
@@ -111,14 +125,14 @@ export const opportunityCard = (item, at) => {
       <span>${facts(home)}</span><span>${item.flaggedAt ? html`Flagged ${flagged(item)}` : "Not flagged now"}</span></p>
     </div></div>${actions(home, false)}</div>
   ${figures(item, home)}${annotations(home)}
-  <div class="heading"><div class="badges">${row && html`${kind(row)}${level(row)}${confidence(row)}${ownEstimate(row)}`}</div>
+  <div class="heading"><div class="badges">${row && html`${leadBadges(row)}${confidence(row)}${ownEstimate(row)}`}</div>
     ${triageButtons(home)}</div></article>`;
 };
 
 export const TABLE_COLUMNS = [
   "Home",
   "Kind",
-  "Below comps",
+  "Gap to value",
   "Asking",
   "Market value",
   "Area",
@@ -135,11 +149,11 @@ export function opportunityCells(item) {
     return [name, ...TABLE_COLUMNS.slice(2).map(() => MISSING), removeButton(id)];
   }
   const row = listed(item);
-  const isFlagged = item.flaggedAt && row?.discount != null;
+  const gap = gapIn(item, home);
   return [
     html`<a href=${listingPath(id)}>${title(home)}</a> ${news(item)}<p class="note">${locality(home)}</p>${annotations(home)}`,
-    row ? html`${kind(row)} ${confidence(row)} ${caveatBadges(row)}` : MISSING,
-    isFlagged ? html`<b class="discount">${percent(row.discount)}</b>` : MISSING,
+    row ? html`${leadBadges(row)} ${confidence(row)} ${caveatBadges(row)}` : MISSING,
+    gap == null ? MISSING : html`<b class=${isGap(gap) ? "discount" : ""}>${difference(gap)}</b>`,
     price(home),
     row
       ? html`${money(row.value?.price)}${item.isAfterRepair ? " after repair" : ""} ${ownEstimate(row)}`

@@ -12,14 +12,12 @@ import {
   shortMoney,
 } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
+import { evidence, verdicts } from "../core/leads.js";
 import { icon } from "./icons.js";
 import { badge } from "./layout.js";
 
 const STALE_MS = 180 * 86_400_000;
-/** The reasons that pages display separately. */
-const SEPARATE = ["discount", "old_sales", "edited", "after_repair"];
-/** The reasons that count against an estimate, apart from caveats. */
-const WARNINGS = ["suspect_words", "suspect", "stale_price", "zip_only", "unpriced"];
+const ICONS = /** @type {const} */ ({ for: "check", against: "alert", neutral: "dot" });
 
 /**
  * Warns about estimates whose market has no recent sales.
@@ -37,15 +35,6 @@ export function staleNotice(valuations) {
 }
 
 /** @param {Estimate} valuation */
-export const level = ({ level }) =>
-  level
-    ? badge(
-        `${capitalize(level)} opportunity`,
-        { strong: "good", possible: "", suspect: "warn" }[level],
-      )
-    : nothing;
-
-/** @param {Estimate} valuation */
 export const confidence = ({ confidence }) =>
   badge(
     `${capitalize(confidence)} confidence`,
@@ -53,11 +42,8 @@ export const confidence = ({ confidence }) =>
   );
 
 /** @param {Estimate} valuation */
-export const kind = ({ kind, level, caveats }) => {
-  if (kind === "renovation") return badge("Renovation", "warn");
-  if (!kind || level === "suspect") return nothing;
-  return caveats?.length ? badge("Bargain, but see caveats", "warn") : badge("Bargain", "good");
-};
+export const leadBadges = (valuation) =>
+  verdicts(valuation).map(({ text, tone }) => html`${badge(text, tone)} `);
 
 /** @param {Estimate} valuation */
 export function caveatBadges(valuation) {
@@ -96,33 +82,13 @@ export function rangeBar({ value, asking_price: asking }) {
       <span><i class="likely"></i> 80% range ${shortMoney(p10)}–${shortMoney(p90)}</span></p></div>`;
 }
 
-/** @param {Pick<Estimate, "reasons" | "caveats">} valuation What the listing says against the home. */
-export const caveatReasons = ({ reasons, caveats = [] }) =>
-  reasons.filter(({ kind }) => caveats.includes(kind) || kind === "suspect_words");
-
-/** @type {(reasons: Estimate["reasons"], caveats?: string[]) => unknown} */
-export const reasonList = (reasons, caveats = []) => {
-  const items = reasons.map(({ kind, text }) => {
-    const isCaveat = caveats.includes(kind);
-    const tone = isCaveat ? "caveat" : kind === "suspect_words" ? "suspicion" : "";
-    return html`<li class=${tone}>${icon(isCaveat || WARNINGS.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`;
+/** @param {import("../core/leads.js").Assessed} valuation */
+export function reasons(valuation) {
+  const items = evidence(valuation).map(({ kind, text, side }) => {
+    const tone = valuation.caveats?.includes(kind) ? "caveat" : side;
+    return html`<li class=${tone}>${icon(ICONS[side])}${capitalize(text)}</li>`;
   });
   return items.length ? html`<ul class="reasons">${items}</ul>` : nothing;
-};
-
-/** @param {Pick<Estimate, "reasons" | "caveats"> & Partial<Pick<Estimate, "comparables" | "basis">>} valuation */
-export function reasons(valuation) {
-  const { comparables: [best] = [], basis } = valuation;
-  const first = caveatReasons(valuation);
-  const rest = valuation.reasons.filter(
-    (one) => !SEPARATE.includes(one.kind) && !first.includes(one),
-  );
-  if (best) {
-    const price = `${basis === "sales" ? "sold for" : "asks"} ${shortMoney(best.price)}`;
-    const adjusted = `${shortMoney(best.adjusted_price)} adjusted`;
-    rest.unshift({ kind: "comparable", text: `Top comparable ${price} (${adjusted})` });
-  }
-  return reasonList([...first, ...rest], valuation.caveats);
 }
 
 /** @param {Estimate} valuation */
@@ -183,15 +149,16 @@ function rentLine(valuation) {
 
 /**
  * @param {Valuation} valuation
- * @param {{decision?: unknown, isNeutral?: boolean}} options `decision` follows the value. A neutral
- *   summary may be read by the seller, so it does not call the home a bargain.
+ * @param {{decision?: unknown, isNeutral?: boolean, withRepair?: boolean}} options `decision`
+ *   follows the value. A neutral summary may be read by the seller, so it does not treat the home as
+ *   a lead, and has the value after repair only on request.
  */
-export function summary(valuation, { decision, isNeutral } = {}) {
+export function summary(valuation, { decision, isNeutral, withRepair = !isNeutral } = {}) {
   if (valuation.estimate == null)
     return html`<p class="muted">${sentence(valuation.abstained.detail)}</p>${reasons(valuation)}${rentLine(valuation)}`;
   const { value, estimate, notice, overrides } = valuation;
-  const showsFlag = !isNeutral && (valuation.kind || valuation.level);
-  const disclaimer = showsFlag ? notice : notice.replace(/ A flag [^.]*\./, "");
+  const shown = isNeutral ? { ...valuation, kind: null } : valuation;
+  const disclaimer = shown.kind ? notice : notice.replace(/ A flag [^.]*\./, "");
   const unedited = overrides?.unedited_estimate;
   const effect = unedited
     ? ` The edits move the comparables' result from ${money(unedited)} to ${money(estimate)}.`
@@ -200,8 +167,8 @@ export function summary(valuation, { decision, isNeutral } = {}) {
     ${decision}${rangeBar(valuation)}
     ${overrides ? html`<p class="notice warn">${icon("pen")}<span>Edited estimate.${effect}</span></p>` : nothing}
     ${unavailableNotice(valuation)}
-    <div class="badges">${isNeutral ? nothing : html`${kind(valuation)}${level(valuation)}`}${priceGap(valuation)}</div>
+    <div class="badges">${priceGap(valuation)}${leadBadges(shown)}</div>
     ${staleNotice([valuation])}
     <p class="confidence">${confidence(valuation)} ${valuation.confidence_reason}</p></div>
-    <div class="stack">${reasons(valuation)}${repairedLine(valuation)}${rentLine(valuation)}<p class="note">${method(valuation)} ${disclaimer}</p></div></div>`;
+    <div class="stack">${reasons(shown)}${withRepair ? repairedLine(valuation) : nothing}${rentLine(valuation)}<p class="note">${method(valuation)} ${disclaimer}</p></div></div>`;
 }
