@@ -163,6 +163,7 @@ async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) 
             (Some(accounts::user(&reader)), may_operate && !reader.is_limited())
         }
     };
+    let settings = app.settings();
     Ok(Json(json!({
         "search": app.search.is_some(),
         "alerts": app.alerts.is_some(),
@@ -170,7 +171,8 @@ async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) 
         "operate": app.may_operate,
         "comps": app.comps.is_some(),
         // The URL of the tiles may contain the firm's key.
-        "map": if is_stranger { json!({}) } else { app.basemap.describe() },
+        "map": if is_stranger { json!({}) } else { app.basemap.describe(settings.streets) },
+        "photos": settings.photos || app.photos.is_some(),
         "members": app.members.is_some(),
         "disclaimer": app.disclaimer,
         "notice": app.notice,

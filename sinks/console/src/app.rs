@@ -23,6 +23,7 @@ use crate::operations::{Sampler, Tools};
 use crate::photos::Photos;
 use crate::reply::ApiResult;
 use crate::service::Service;
+use crate::settings::SiteSettings;
 use crate::updated::Updated;
 use crate::warehouse::Warehouse;
 
@@ -44,7 +45,7 @@ pub(crate) struct App {
     /// Whether listing pages name the agent.
     pub(crate) with_agents: bool,
     pub(crate) streams: Streams,
-    /// Whether pages load pictures from the hosts named in listings.
+    /// Whether `--pictures` is set. [`App::settings`] has what applies.
     pub(crate) with_pictures: bool,
     pub(crate) photos: Option<Photos>,
     /// The notice at the end of every page.
@@ -58,7 +59,7 @@ pub(crate) struct App {
     pub(crate) members: Option<Members>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) basemap: Basemap,
-    /// The content security policy of the pages.
+    /// The content security policy of the pages, unless an administrator has chosen streets.
     pub(crate) policy: HeaderValue,
     pub(crate) markets: Mirrors,
     pub(crate) extracts: Extracts,
@@ -85,6 +86,15 @@ impl App {
         match (&self.members, &session.email) {
             (Some(members), Some(address)) => members.is_administrator(address),
             _ => self.sign_in.as_ref().is_some_and(|sign_in| sign_in.is_administrator(session)),
+        }
+    }
+
+    /// Returns the settings that apply: those of the administrators, unless a flag decides.
+    pub(crate) fn settings(&self) -> SiteSettings {
+        let chosen = self.members.as_ref().map(Members::site_settings).unwrap_or_default();
+        SiteSettings {
+            streets: chosen.streets.filter(|_| !self.basemap.has_streets()),
+            photos: chosen.photos || self.with_pictures,
         }
     }
 

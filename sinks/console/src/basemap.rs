@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use crate::app::App;
 use crate::files::File;
 use crate::reply::{ApiResult, not_found};
+use crate::settings::Streets;
 
 /// Every browser downloads the whole outlines file.
 const OUTLINES_BYTES_MAX: u64 = 16 << 20;
@@ -101,8 +102,19 @@ impl Basemap {
         url.split('/').take(3).collect::<Vec<_>>().join("/").replace("{s}", "*")
     }
 
-    pub(crate) fn describe(&self) -> Value {
+    /// Returns whether `--tiles` gives every visitor streets.
+    pub(crate) fn has_streets(&self) -> bool {
+        matches!(self.tiles, Some(Tiles::Template(_) | Tiles::Archive { .. }))
+    }
+
+    /// `chosen` are the streets of the administrators, which replace those that are only offered.
+    pub(crate) fn describe(&self, chosen: Option<Streets>) -> Value {
         let mut map = json!({"outlines": self.outlines.is_some(), "attribution": self.attribution});
+        if let Some(Streets { tiles, attribution }) = chosen {
+            map["tiles"] = tiles.into();
+            map["tiles_attribution"] = attribution.into();
+            return map;
+        }
         match &self.tiles {
             Some(Tiles::Template(url)) => map["tiles"] = url.as_str().into(),
             Some(Tiles::Archive { zoom_max, .. }) => map["archive_zoom"] = (*zoom_max).into(),

@@ -127,6 +127,7 @@ pub(crate) async fn get(State(app): State<Arc<App>>, uri: Uri, headers: HeaderMa
         }
         None => return StatusCode::NOT_FOUND.into_response(),
     };
-    ([(header::CONTENT_SECURITY_POLICY, app.policy.clone())], file.respond(&headers))
-        .into_response()
+    let chosen = app.settings().streets.and_then(|streets| policy(&streets.origin()?).ok());
+    let policy = chosen.unwrap_or_else(|| app.policy.clone());
+    ([(header::CONTENT_SECURITY_POLICY, policy)], file.respond(&headers)).into_response()
 }

@@ -44,6 +44,7 @@ mod report;
 mod search;
 pub mod serve;
 mod service;
+mod settings;
 mod shares;
 mod sink;
 mod sql;

@@ -40,8 +40,9 @@ pub(crate) fn card(
 }
 
 fn card_of(app: &App, id: &str, listing: Listing<'_>, stored_at: Option<TimeMs>) -> Option<Value> {
+    let with_pictures = app.settings().photos;
     let shows = |url: &str| {
-        if url.starts_with(COPIED_PHOTOS) { app.photos.is_some() } else { app.with_pictures }
+        if url.starts_with(COPIED_PHOTOS) { app.photos.is_some() } else { with_pictures }
     };
     crate::card::build(id, listing, stored_at, app.today(), shows)
 }

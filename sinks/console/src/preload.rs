@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 /// The module in `web/pages` for the first segment of a path, as the router in `app.js` has it.
-pub(crate) const PAGES: [(&str, &str); 15] = [
+pub(crate) const PAGES: [(&str, &str); 16] = [
     ("", "search"),
     ("opportunities", "opportunities"),
     ("strategy", "strategy"),
@@ -20,6 +20,7 @@ pub(crate) const PAGES: [(&str, &str); 15] = [
     ("saved", "saved"),
     ("sources", "sources"),
     ("members", "members"),
+    ("settings", "settings"),
     ("sign-in", "sign-in"),
     ("cluster", "operations"),
 ];

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use http::Uri;
 use platbook_api::Reader;
 use platbook_api::params::Segment;
@@ -17,6 +17,8 @@ use crate::card::abridge;
 use crate::listings::read_cards;
 use crate::reply::{ApiResult, not_found};
 use crate::search;
+use crate::settings::Streets;
+use crate::shares::Guest;
 use crate::valuations::{self, Presented};
 
 const COMPETITORS_MAX: usize = 6;
@@ -34,17 +36,22 @@ pub(crate) struct Report {
     sales: Vec<Value>,
     /// Similar homes on the market, nearest first, or `None` if they cannot be searched for.
     competitors: Option<Vec<Value>>,
+    /// For a guest, whom `/api/about` does not tell about the map.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    streets: Option<Streets>,
 }
 
 /// Handles `GET /api/report/{id}`, which takes the parameters of a valuation.
 pub(crate) async fn get(
     State(app): State<Arc<App>>,
     reader: Reader,
+    guest: Option<Extension<Guest>>,
     Segment(id): Segment,
     uri: Uri,
 ) -> ApiResult<Json<Report>> {
     let Json(valuation) =
-        valuations::estimate(State(app.clone()), reader.clone(), Segment(id.clone()), uri).await?;
+        valuations::estimate(State(app.clone()), reader.clone(), guest, Segment(id.clone()), uri)
+            .await?;
     let stored = valuation.comparables().iter().filter(|sale| sale.source == "store");
     let mut ids: Vec<String> = stored.map(|sale| sale.id.clone()).collect();
     ids.push(id);
@@ -52,7 +59,8 @@ pub(crate) async fn get(
     let home = cards.pop().flatten().ok_or_else(not_found)?;
     let competitors = competitors(&app, &reader, &home).await;
     let sales = cards.into_iter().flatten().map(abridge).collect();
-    Ok(Json(Report { home, valuation, sales, competitors }))
+    let streets = app.settings().streets.filter(|_| guest.is_some_and(|guest| guest.sees_map));
+    Ok(Json(Report { home, valuation, sales, competitors, streets }))
 }
 
 /// Interprets a card. It has no coordinates if the address is withheld.

@@ -39,6 +39,13 @@ pub(crate) struct Shared {
     pub(crate) edits: String,
 }
 
+/// Marks a request whose only credential is a link, with what the link's author has included.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Guest {
+    pub(crate) sees_repair: bool,
+    pub(crate) sees_map: bool,
+}
+
 /// The text of a link's entry. It includes the token, so that the owner can copy the link again.
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Link {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
@@ -26,6 +26,7 @@ use crate::files::File;
 use crate::listings::{IDS_MAX, named_ids, read_cards};
 use crate::reply::{ApiResult, configured};
 use crate::search::{public_query, restricted_query};
+use crate::shares::Guest;
 
 /// The number of opportunities that a page can sort and map.
 const LEADS_MAX: usize = 2_000;
@@ -59,7 +60,12 @@ pub(crate) async fn leads(
 ) -> ApiResult<Response> {
     let query = restricted_query(&reader, &uri)?;
     let path = format!("/v1/opportunities?format=brief&limit={LEADS_MAX}&{query}");
-    let page = configured(app.comps.as_ref(), "comps")?.json(&path).await?;
+    let comps = configured(app.comps.as_ref(), "comps")?;
+    let page = match comps.json(&format!("{path}&with_value=true")).await {
+        // During an upgrade, comps may not know the parameter. The page then maps asking prices.
+        Err(error) if error.detail().contains("with_value") => comps.json(&path).await?,
+        page => page?,
+    };
     let response = File::new("application/json", page.to_string().into()).respond(&headers);
     // The page sends the tag itself, so no cache needs to store one caller's list.
     Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
@@ -126,6 +132,7 @@ pub(crate) async fn opportunities(
 pub(crate) async fn estimate(
     State(app): State<Arc<App>>,
     reader: Reader,
+    guest: Option<Extension<Guest>>,
     Segment(id): Segment,
     uri: Uri,
 ) -> ApiResult<Json<Presented>> {
@@ -141,7 +148,19 @@ pub(crate) async fn estimate(
     let comps = configured(app.comps.as_ref(), "comps")?;
     let card = read_cards(&app, &reader, &[id]).await?.pop().flatten();
     let card = card.ok_or_else(|| ApiError::new(Code::ListingNotFound, "no such listing"))?;
-    Ok(Json(present(comps.get(&path).await?, card, &reader)))
+    let mut valuation = comps.get(&path).await?;
+    if guest.is_some_and(|guest| !guest.sees_repair) {
+        withhold_repair(&mut valuation);
+    }
+    Ok(Json(present(valuation, card, &reader)))
+}
+
+/// Removes what a buyer expects from a resale, and everything that is computed from it.
+fn withhold_repair(valuation: &mut Valuation) {
+    valuation.after_repair = None;
+    valuation.inputs = None;
+    valuation.offer = None;
+    valuation.reasons.retain(|reason| reason.kind != "after_repair");
 }
 
 /// Replaces the embedded listing with its current card, and applies the caller's ZIP limit.

@@ -22,6 +22,7 @@ const ROUTES = [
   [/^\/saved$/, () => import("./pages/saved.js")],
   [/^\/sources$/, () => import("./pages/sources.js")],
   [/^\/members$/, () => import("./pages/members.js")],
+  [/^\/settings$/, () => import("./pages/settings.js")],
   [/^\/sign-in$/, () => import("./pages/sign-in.js")],
   [/^\/cluster$/, () => import("./pages/operations.js")],
 ];

@@ -57,7 +57,9 @@ pub(crate) async fn require_member(
             Ok(Some(_)) | Err(_) => None,
         },
         Need::Viewer => viewer(&app, &parts.headers).await?.map(|_| None).ok_or_else(signed_out)?,
-        Need::Member if bearer(&parts.headers).is_err() => visitor(&app, members, &parts).await?,
+        Need::Member if bearer(&parts.headers).is_err() => {
+            visitor(&app, members, &mut parts).await?
+        }
         Need::Member | Need::Key => Some(program(members, &mut parts).await?),
     };
     let is_safe = parts.method.is_safe();
@@ -109,19 +111,17 @@ async fn program(members: &Members, parts: &mut Parts) -> ApiResult<Credential> 
 }
 
 /// Admits a member, or else the reader of a shared link, who can open no stream.
-async fn visitor(app: &App, members: &Members, parts: &Parts) -> ApiResult<Option<Credential>> {
+async fn visitor(app: &App, members: &Members, parts: &mut Parts) -> ApiResult<Option<Credential>> {
     let Err(refusal) = check_session(app, members, &parts.headers).await else {
         return Ok(Some(Credential::Session(parts.headers.clone())));
     };
     let token = params::text(&parts.headers, "platbook-share")?;
     // Images and map tiles cannot carry a header.
     let token = token.or(params::raw_value(&parts.uri, "share"));
-    match token.filter(|_| parts.method == Method::GET) {
-        Some(token) if policy::link_allows(&shares::open(app, token).await?, &parts.uri) => {
-            Ok(None)
-        }
-        _ => Err(refusal),
-    }
+    let Some(token) = token.filter(|_| parts.method == Method::GET) else { return Err(refusal) };
+    let guest = policy::admit_guest(&shares::open(app, token).await?, &parts.uri).ok_or(refusal)?;
+    parts.extensions.insert(guest);
+    Ok(None)
 }
 
 /// While the alerts service is unavailable, this relies on the cookie and the copy of the roster.

@@ -1,4 +1,4 @@
-//! The routes that manage members and keys.
+//! The routes that manage members, keys and the site's settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use crate::app::App;
 use crate::auth::handlers::session_cookie;
 use crate::auth::{self, SignIn};
 use crate::reply::ApiResult;
+use crate::settings::{SiteSettings, Streets};
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()
@@ -34,6 +35,7 @@ pub(crate) fn routes() -> Router<Arc<App>> {
         .route("/api/members/{email}", put(invite).delete(remove))
         .route("/api/keys", post(create_key))
         .route("/api/keys/{id}", delete(revoke_key))
+        .route("/api/settings", get(show_settings).put(change_settings))
         .route("/auth/setup", post(redeem_setup))
         .route("/auth/key", get(describe_key))
 }
@@ -214,6 +216,55 @@ async fn revoke_key(
     };
     store.update(change).await?;
     info!(target: "audit", actor, id, "key revoked");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Serialize)]
+struct SettingsPage {
+    #[serde(flatten)]
+    chosen: SiteSettings,
+    /// The flags that take precedence over a setting.
+    fixed_by: Vec<&'static str>,
+}
+
+async fn show_settings(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+) -> ApiResult<Json<SettingsPage>> {
+    let (members, _) = administrator(&app, &headers).await?;
+    let flags = [("--tiles", app.basemap.has_streets()), ("--pictures", app.with_pictures)];
+    let fixed_by = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+    Ok(Json(SettingsPage { chosen: members.site_settings(), fixed_by }))
+}
+
+/// Unlike the stored form, a request with a misspelt field must not turn a setting off.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SettingsRequest {
+    streets: Option<Streets>,
+    photos: bool,
+}
+
+async fn change_settings(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+    Document(body): Document,
+) -> ApiResult<StatusCode> {
+    let (Members { settings, store }, actor) = administrator(&app, &headers).await?;
+    let SettingsRequest { streets, photos } = parse(&body)?;
+    if let Some(streets) = &streets {
+        streets.check(enabled(&app)?.1.site().0)?;
+    }
+    // The rest of the URL may contain the firm's key.
+    let tiles = streets.as_ref().and_then(Streets::origin);
+    let chosen = SiteSettings { streets, photos };
+    let change = |roster: &mut Roster| {
+        roster.check_administrator(settings, &actor)?;
+        roster.site = Some(chosen.clone());
+        Ok(())
+    };
+    store.update(change).await?;
+    info!(target: "audit", actor, tiles, photos, "settings changed");
     Ok(StatusCode::NO_CONTENT)
 }
 

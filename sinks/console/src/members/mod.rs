@@ -30,6 +30,7 @@ use crate::app::App;
 use crate::auth::{self, Session};
 use crate::reply::ApiResult;
 use crate::service::Service;
+use crate::settings::SiteSettings;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the copy is trusted while the alerts service is unavailable. It covers a restart, and
@@ -81,6 +82,11 @@ impl Members {
     pub(crate) fn is_administrator(&self, address: &str) -> bool {
         let role = self.store.snapshot().roster.role(&self.settings, &normalize(address));
         role == Some(Role::Administrator)
+    }
+
+    /// Answers from the copy, however old it is.
+    pub(crate) fn site_settings(&self) -> SiteSettings {
+        self.store.snapshot().roster.site.clone().unwrap_or_default()
     }
 
     async fn key(&self, secret: &str) -> ApiResult<Key> {

@@ -5,7 +5,7 @@ use platbook_api::params;
 use platbook_criteria::internal::Terms;
 
 use super::roster::Purpose;
-use crate::shares::Shared;
+use crate::shares::{Guest, Shared};
 use crate::{files, listings, preload};
 
 /// The comparables that a valuation shows, apart from those that its author has added.
@@ -66,18 +66,20 @@ pub(super) fn key_allows(purpose: Purpose, method: &Method, uri: &Uri) -> bool {
     }
 }
 
+/// Returns `None` unless a link allows a request.
+///
 /// A shared link opens one valuation with its author's edits. With edits of their own, its readers
 /// could page through the sales of the whole market.
-pub(super) fn link_allows(shared: &Shared, uri: &Uri) -> bool {
+pub(super) fn admit_guest(shared: &Shared, uri: &Uri) -> Option<Guest> {
     let pairs = |uri: &Uri| params::query(uri, &["include", "exclude"]).ok();
     let edits = format!("/?{}", shared.edits).parse().ok().and_then(|uri| pairs(&uri));
-    let Some((edits, mut asked)) = edits.zip(pairs(uri)) else { return false };
+    let (edits, mut asked) = edits.zip(pairs(uri))?;
     let values = |name| edits.iter().filter(move |pair| pair.0 == name).map(|pair| &pair.1);
     let is_report = values("sections").next().is_some();
     let has = |section| values("sections").any(|all| all.split(',').any(|one| one == section));
     // Terms only feed arithmetic on figures that the reader has anyway.
     let has_valid_terms = Terms::take(&mut asked).is_ok();
-    match segments(uri)[..] {
+    let is_allowed = match segments(uri)[..] {
         ["api", "map", ..] => has("map"),
         // The name of a copy is a hash, which the reader knows only for the report's photos.
         ["photos", _, _, _] => has("photos"),
@@ -97,7 +99,10 @@ pub(super) fn link_allows(shared: &Shared, uri: &Uri) -> bool {
             params::decode(id).is_ok_and(|id| id == shared.listing) && asked.iter().all(is_allowed)
         }
         _ => false,
-    }
+    };
+    // An offer is computed from the value after repair, so it would reveal that value anyway.
+    let sees_repair = !is_report || has("repair") || has("offer");
+    is_allowed.then_some(Guest { sees_repair, sees_map: has("map") })
 }
 
 #[cfg(test)]
@@ -115,7 +120,7 @@ mod tests {
     #[test]
     fn a_shared_report_opens_its_own_sections() {
         let shared = Shared { listing: "a".into(), edits: "sections=photos%2Coffer".into() };
-        let allows = |target: &str| link_allows(&shared, &target.parse().unwrap());
+        let allows = |target: &str| admit_guest(&shared, &target.parse().unwrap()).is_some();
         assert!(allows("/api/report/a?plan=home&down=20") && allows("/photos/mls/0a/b?share=t"));
         for target in ["/api/report/b", "/api/report/a?max_km=1", "/api/map/outlines"] {
             assert!(!allows(target), "{target}");
@@ -123,9 +128,25 @@ mod tests {
     }
 
     #[test]
+    fn a_report_has_the_value_after_repair_only_if_its_author_chose_it() {
+        for (edits, expected) in [
+            ("sections=photos%2Cmap", false),
+            ("sections=", false),
+            ("sections=map%2Crepair", true),
+            ("sections=offer", true),
+            // A link without sections opens the valuation page, which is for partners.
+            ("", true),
+        ] {
+            let shared = Shared { listing: "a".into(), edits: edits.into() };
+            let guest = admit_guest(&shared, &Uri::from_static("/api/estimates/a")).unwrap();
+            assert_eq!(guest.sees_repair, expected, "{edits}");
+        }
+    }
+
+    #[test]
     fn a_shared_link_opens_only_its_own_valuation() {
         let shared = Shared { listing: "a/1".into(), edits: "include=b&set_beds=4".into() };
-        let allows = |target: &str| link_allows(&shared, &target.parse().unwrap());
+        let allows = |target: &str| admit_guest(&shared, &target.parse().unwrap()).is_some();
         assert!(allows("/api/estimates/a%2F1?include=b&set_beds=4&comparables=11"));
         assert!(allows("/api/listings?ids=a%2F1,b"));
         for target in [

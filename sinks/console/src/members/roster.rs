@@ -1,5 +1,5 @@
-//! The stored members and keys, and every decision about them. Field names are stored, addresses
-//! are normalized, and times are in Unix milliseconds.
+//! The stored members, keys and settings, and every decision about them. Field names are stored,
+//! addresses are normalized, and times are in Unix milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{Rule, is_address};
 use crate::reply::ApiResult;
+use crate::settings::SiteSettings;
 
 const INVITED_MAX: usize = 1_000;
 const KEYS_MAX: usize = 200;
@@ -81,6 +82,9 @@ pub(super) struct Roster {
     /// By the hash of the secret.
     pub(super) keys: BTreeMap<String, Key>,
     setup_link: Option<SetupLink>,
+    /// A console of 0.4.0 drops these when it changes the roster, which turns them off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) site: Option<SiteSettings>,
 }
 
 /// Secrets are random, so a fast hash suffices, and the time of a comparison reveals nothing.
@@ -111,7 +115,10 @@ impl Roster {
         if self.role(settings, actor) == Some(Role::Administrator) {
             return Ok(());
         }
-        Err(ApiError::new(Code::Forbidden, "only an administrator can manage members and keys"))
+        Err(ApiError::new(
+            Code::Forbidden,
+            "only an administrator can manage members, keys and settings",
+        ))
     }
 
     /// Nobody can remove or demote themselves, so one administrator always remains.
@@ -262,6 +269,16 @@ mod tests {
         assert!(!works("old", "a@x", 1) && !works("new", "a@x", SETUP_LINK_LIFETIME_MS));
         assert!(!works("new", "typo", 1) && works("new", "a@x", 1) && !works("new", "b@x", 1));
         assert_eq!(roster.administrators().collect::<Vec<_>>(), ["a@x"]);
+    }
+
+    #[test]
+    fn the_settings_have_a_fixed_format() {
+        let text = concat!(
+            r#"{"members":{},"removed":[],"erasures":{},"keys":{},"setup_link":null,"site":{"#,
+            r#""streets":{"tiles":"https://t/{z}/{x}/{y}","attribution":"T"},"photos":true}}"#,
+        );
+        let roster: Roster = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&roster).unwrap(), text);
     }
 
     #[test]

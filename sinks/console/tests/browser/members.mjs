@@ -1,10 +1,18 @@
 // A console for members only, from its first administrator to a removal.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { it } from "node:test";
 import { audit, follow, press, see, visit } from "./chromium.mjs";
 import { home, startConsole } from "./fixture.mjs";
-import { dir, kill, run, takeEmail, urls } from "./site.mjs";
+import { dir, kill, run, takeEmail, until, urls, write } from "./site.mjs";
+
+const IMAGE =
+  '<svg xmlns="http://www.w3.org/2000/svg" width="256" height="256"><path d="M0 90h256M90 0v256" stroke="gray"/></svg>';
+/** The key keeps sessions valid across a restart. */
+const FIRM = `--members @example.org --session-key ${"k".repeat(32)}`;
+const PHOTO = "https://127.0.0.1:1/front.svg";
 
 async function firstAdministrator() {
   await run(`console invite --alerts ${urls.alerts} --public-url ${urls.firm}`);
@@ -45,9 +53,83 @@ async function checkMap(page) {
   }
 }
 
+/** A stand-in for a tile server, which records the paths that it is asked for. */
+async function tileServer() {
+  const paths = [];
+  const server = createServer((request, response) => {
+    paths.push(request.url);
+    response.setHeader("content-type", "image/svg+xml");
+    response.end(IMAGE);
+  }).unref();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return { host: `127.0.0.1:${server.address().port}`, paths };
+}
+
+/** Nothing is loaded from other hosts until the owner chooses so, which outlasts the console. */
+async function turnOnStreetsAndPhotos(owner, { host, paths }) {
+  await owner.goto(`${urls.firm}/listing/fixer`);
+  await see(owner, "Comparable sales");
+  assert.equal(await owner.locator(".gallery").count(), 0);
+  await follow(owner, "Turn on streets");
+  await owner.getByLabel("Show streets").check();
+  await owner.getByLabel("Tile address").fill(`http://${host}/map.png`);
+  await see(owner, new RegExp(`loads its maps from ${host}`));
+  await press(owner, "Save settings");
+  await see(owner, "must contain {z}, {x} and {y}");
+  await owner.getByLabel("Tile address").fill(`http://${host}/{z}/{x}/{y}.png`);
+  await owner.getByLabel("Credit").fill("<b>Stand-in");
+  await owner.getByLabel("Show listing photos").check();
+  await press(owner, "Save settings");
+  await see(owner, "Saved. Other members");
+  await audit(owner, "settings");
+  assert.deepEqual(paths, []);
+  await kill("firm");
+  await startConsole("firm", FIRM);
+  // The browser itself stands in for the photo's host, since pages load only encrypted ones.
+  await owner.route(PHOTO, (route) => route.fulfill({ contentType: "image/svg+xml", body: IMAGE }));
+  await owner.goto(`${urls.firm}/listing/fixer`);
+  await until(() => owner.locator(".gallery img").evaluate((photo) => photo.naturalWidth));
+  await owner.locator("img.leaflet-tile-loaded").first().waitFor();
+  await see(owner, "<b>Stand-in");
+  await audit(owner, "listing-streets");
+}
+
+/** Returns what the reader of a new link sees, and what a valuation tells that reader. */
+async function readShared(owner, reader) {
+  await press(owner, "Share");
+  const link = await owner.getByLabel("Link", { exact: true }).inputValue();
+  await press(owner, "Cancel");
+  await reader.goto(link);
+  await reader.locator("img.leaflet-tile-loaded").first().waitFor();
+  const path = link.replace("/report/", "/api/estimates/");
+  const headers = { "Platbook-Share": new URL(link).searchParams.get("share") };
+  const response = await reader.request.get(path.split("?")[0], { headers });
+  return { text: await reader.locator("main").innerText(), valuation: await response.json() };
+}
+
+async function checkSellersReport(owner, seller) {
+  await seller.route(PHOTO, (route) =>
+    route.fulfill({ contentType: "image/svg+xml", body: IMAGE }),
+  );
+  await owner.goto(`${urls.firm}/report/fixer`);
+  const plain = await readShared(owner, seller);
+  await audit(seller, "report-seller");
+  await owner.getByText("Choose what the report includes").click();
+  await owner.getByLabel("Value after repair").check();
+  await see(owner, "Value after repair: $");
+  await audit(owner, "report-choices");
+  const full = await readShared(owner, seller);
+  assert.match(full.text, /Value after repair: \$/);
+  assert.doesNotMatch(plain.text, /after repair/i);
+  assert.equal(plain.valuation.value.price, full.valuation.value.price);
+  const { estimate, value } = full.valuation.after_repair;
+  const secrets = new RegExp(`:(${estimate}|${value.price})[,}]|after repair`);
+  assert.doesNotMatch(JSON.stringify({ ...plain.valuation, comparables: [], value: 0 }), secrets);
+}
+
 export function memberTests() {
   it("lets an administrator invite a colleague, whose shared link ends with the removal", async () => {
-    await startConsole("firm", "--members @example.org");
+    await startConsole("firm", FIRM);
     const stranger = await visit(`${urls.firm}/listing/bargain`);
     await stranger.getByLabel("Email").fill("partner@example.net");
     await press(stranger, "Email me a link");
@@ -87,6 +169,26 @@ export function memberTests() {
     await see(partner, "Email me a link");
     await stranger.reload();
     await see(stranger, "Link not available");
+    await kill("firm");
+  });
+
+  it("shows streets and photos once they are turned on, and a seller no value after repair", async () => {
+    const Media = [{ MediaURL: PHOTO }];
+    const fields = { UnparsedAddress: "8 Cedar St", PublicRemarks: "Needs work.", Media };
+    // At this size it does not compete with `bargain`, whose photo has no stand-in.
+    await write([home("fixer", { ...fields, LivingArea: 1400, ListPrice: 400_000 })]);
+    await startConsole("firm", FIRM);
+    const owner = await firstAdministrator();
+    await turnOnStreetsAndPhotos(owner, await tileServer());
+    await checkSellersReport(owner, await visit(`${urls.firm}/sign-in`));
+    await owner.goto(`${urls.firm}/settings`);
+    for (const label of ["Show streets", "Show listing photos"])
+      await owner.getByLabel(label).uncheck();
+    await press(owner, "Save settings");
+    await see(owner, "Saved. Other members");
+    await owner.goto(`${urls.firm}/listing/fixer`);
+    await see(owner, "Turn on streets");
+    assert.equal(await owner.locator(".gallery, img.leaflet-tile").count(), 0);
     await kill("firm");
   });
 }

@@ -52,6 +52,15 @@ export async function refreshUpdated() {
   /** @type {About} */
   const now = await request("/api/about").catch(() => about);
   about.updated = now.updated ?? about.updated;
+  // Streets that were turned off end at once. New ones need a reload, for the security policy.
+  if (now.map.tiles !== about.map.tiles) setStreets(undefined);
+}
+
+/** @param {Streets | undefined} streets */
+export function setStreets(streets) {
+  if (streets?.tiles === about.map.tiles) return;
+  Object.assign(about.map, { tiles: streets?.tiles, tiles_attribution: streets?.attribution });
+  dispatchEvent(new Event("streetschange"));
 }
 
 export async function loadAccount() {

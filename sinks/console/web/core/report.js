@@ -7,6 +7,7 @@ export const SECTIONS = {
   map: "Map",
   comparables: "Comparables",
   competitors: "Competing homes",
+  repair: "Value after repair",
   offer: "My costs, profit and maximum offer",
 };
 export const AUTHOR_CHARS_MAX = 100;

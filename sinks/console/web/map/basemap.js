@@ -88,9 +88,15 @@ function shorelines() {
 
 export const hasStreets = () => Boolean(rasterTiles()) || about.map.archive_zoom != null;
 
+/** @param {Maybe<string>} text Leaflet treats an attribution as HTML. */
+const escaped = (text) =>
+  Object.assign(document.createElement("span"), { textContent: text ?? "" }).innerHTML;
+
 async function ground() {
   const [tiles, maxDataZoom] = [rasterTiles(), about.map.archive_zoom];
-  const attribution = tiles?.includes("openstreetmap.org/") ? OSM_CREDIT : "";
+  const attribution = tiles?.includes("openstreetmap.org/")
+    ? OSM_CREDIT
+    : escaped(about.map.tiles_attribution);
   if (tiles) return L.tileLayer(tiles, { referrerPolicy: "origin", attribution });
   if (maxDataZoom == null) return shorelines();
   await loadLibrary("protomaps");
@@ -136,11 +142,7 @@ async function outlines() {
  */
 export function addBasemap(map, signal, onError) {
   for (const [at, pane] of PANES.entries()) map.createPane(pane).style.zIndex = `${210 + at}`;
-  // Leaflet treats an attribution as HTML.
-  const credit = Object.assign(document.createElement("span"), {
-    textContent: about.map.attribution,
-  });
-  map.attributionControl.setPrefix(false).addAttribution(credit.innerHTML);
+  map.attributionControl.setPrefix(false).addAttribution(escaped(about.map.attribution));
   const layers = L.layerGroup().addTo(map);
   const draw = () => {
     layers.clearLayers();

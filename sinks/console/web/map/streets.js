@@ -27,7 +27,10 @@ function toggle() {
 
 export function streetsButton() {
   const host = about.map.offered_tiles?.split("/")[2].replace("{s}.", "");
-  return host
-    ? html`<button @click=${toggle}>${rasterTiles() ? "Hide streets" : `Show streets from ${host}`}</button>`
+  if (host)
+    return html`<button @click=${toggle}>${rasterTiles() ? "Hide streets" : `Show streets from ${host}`}</button>`;
+  const isBlank = !about.map.tiles && about.map.archive_zoom == null;
+  return isBlank && about.members && about.administrator
+    ? html`<a class="button" href="/settings">Turn on streets</a>`
     : nothing;
 }

@@ -1,5 +1,5 @@
 // A valuation to send to a seller or a partner. Its URL or its link holds every choice.
-import { about } from "../core/account.js";
+import { about, isGuest, setStreets } from "../core/account.js";
 import { offerDefaults } from "../core/defaults.js";
 import { loadEntries } from "../core/entries.js";
 import {
@@ -34,13 +34,19 @@ import { fullPage, loaded, notEnabled, toast } from "../ui/states.js";
 import { summary } from "../ui/valuation.js";
 import { editCaption } from "../ui/valuation-edits.js";
 
-/** @typedef {{home: Card, valuation: Valuation, sales: Card[], competitors: Card[] | null}} Content */
+/** @typedef {{home: Card, valuation: Valuation, sales: Card[], competitors: Card[] | null, streets?: Streets}} Content */
 
 const PHOTOS_MAX = 3;
 const LETTERS = "ABCDEF";
 
 /** @param {string} section */
 const has = (section) => sectionsOf(statedQuery()).includes(section);
+
+/** @param {Valuation} valuation Only a home that needs work has a value after repair. */
+const sectionsFor = (valuation) =>
+  Object.entries(SECTIONS).filter(
+    ([name]) => name !== "repair" || (valuation.estimate != null && valuation.after_repair),
+  );
 
 /** @param {Card} home */
 const thumbnail = (home) =>
@@ -115,9 +121,12 @@ export function show(page, id) {
   /** @type {import("../core/page.js").Resource<Content>} */
   const content = page.load(
     (signal) =>
-      link.available.then(() =>
-        readEdited(`/api/report/${encodeURIComponent(id)}`, signal, choices()),
-      ),
+      link.available
+        .then(() => readEdited(`/api/report/${encodeURIComponent(id)}`, signal, choices()))
+        .then((/** @type {Content} */ found) => {
+          if (isGuest()) setStreets(found.streets);
+          return found;
+        }),
     { live: true, lags: true, after: own },
   );
   const map = new HomeMap(page.signal);
@@ -137,10 +146,12 @@ export function show(page, id) {
     else content.reload();
   }
 
-  const options =
-    () => html`<details class="screen contents"><summary>Choose what the report includes</summary>
+  /** @param {Valuation} valuation */
+  const options = (
+    valuation,
+  ) => html`<details class="screen contents"><summary>Choose what the report includes</summary>
     <form class="stack" @input=${choose} @submit=${(/** @type {Event} */ event) => event.preventDefault()}>
-      <div class="row">${Object.entries(SECTIONS).map(([name, label]) => checkbox("section", name, label, has(name)))}</div>
+      <div class="row">${sectionsFor(valuation).map(([name, label]) => checkbox("section", name, label, has(name)))}</div>
       <label>Prepared by <input name="by" maxlength=${AUTHOR_CHARS_MAX} value=${query().get("by") ?? ""}></label></form></details>`;
 
   /** @param {Content} found */
@@ -150,12 +161,12 @@ export function show(page, id) {
     const photos = home.listing.Pictures.slice(0, has("photos") ? PHOTOS_MAX : 0);
     const pins = has("map") ? pinsOf(found) : [];
     const edits = [...currentEdits(id)].filter(([name]) => !TERMS.includes(name));
-    const value = html`${summary(valuation, { isNeutral: true })}
+    const value = html`${summary(valuation, { isNeutral: true, withRepair: has("repair") })}
       ${edits.length ? html`<div class="badges">${edits.map((edit) => badge(editCaption(edit, cards)))}</div>` : nothing}`;
     const share = html`<button class="primary" @click=${() => shareReport(id, choices()).catch(toast)}>Share</button>`;
     const links = sharedLinks().filter(({ listing }) => isAuthor && listing === id);
     const { offer } = valuation;
-    return html`${header(home, isAuthor ? share : nothing)}${isAuthor ? options() : nothing}
+    return html`${header(home, isAuthor ? share : nothing)}${isAuthor ? options(valuation) : nothing}
       ${panel("Market value", value)}
       ${has("offer") && offer ? panel(`Plan: ${PLANS[offer.plan].toLowerCase()}`, offerResult(valuation, termsOf(choices()))) : nothing}
       <div class="views">${photos.length ? html`<div class="photos">${photos.map((url, at) => picture(url, `Photo ${at + 1}`, "eager"))}</div>` : nothing}

@@ -68,6 +68,11 @@ function filesPanel(uploads) {
 const welcome = () => html`<div class="notice"><span><strong>There are no listings yet.</strong>
   Start with a file, or connect a feed. If this server replaces a lost one, restore its backup instead.</span></div>`;
 
+const photosNote = () =>
+  about.members && !about.photos
+    ? html`<p class="note">The photos that listings link to are not shown. Turn them on under <a href="/settings">Settings</a>.</p>`
+    : nothing;
+
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
   if (!about.administrator) {
@@ -89,6 +94,6 @@ export function show(page) {
       : html`${panel("Feeds", feedsView(found))}${panel("Held-back messages", heldBackView(found))}`;
   page.view = () => html`<div class="container stack sources-page"><h1>Sources</h1>${adminTabs()}
     ${sources.value?.has_listings === false && !uploader.state.value?.upload ? welcome() : nothing}
-    ${loaded(uploader.state, (uploads) => uploadView(uploader, uploads))}
+    ${loaded(uploader.state, (uploads) => uploadView(uploader, uploads))}${photosNote()}
     ${loaded(sources, view)}${filesPanel(uploader.state.value)}</div>`;
 }

@@ -16,6 +16,12 @@ import { toast } from "./states.js";
 /** @param {string} edits */
 const includesCosts = (edits) => TERMS.some((name) => new URLSearchParams(edits).has(name));
 
+/** @param {string} edits A link without sections opens the whole valuation. */
+const includesRepair = (edits) => {
+  const sections = new URLSearchParams(edits).get("sections")?.split(",") ?? ["repair"];
+  return sections.includes("repair") || sections.includes("offer");
+};
+
 /** @type {(url: string, edits: string, lifetime: string) => void} */
 const showLink = (url, edits, lifetime) => {
   const hasCosts = includesCosts(edits);
@@ -25,6 +31,7 @@ const showLink = (url, edits, lifetime) => {
     action: "Copy link",
     body: html`<label>Link <input readonly value=${url}></label><p>${lifetime}</p>
       <p class="notice ${hasCosts ? "warn" : ""}">It ${hasCosts ? "includes" : "leaves out"} your costs, profit and maximum offer.</p>
+      ${includesRepair(edits) ? html`<p class="notice warn">It reveals the value after repair, if the home has one.</p>` : nothing}
       <p class="note">The link has your edits, but not your account or notes. Its figures follow the latest
         sales, and a reader sees only the listings that they are allowed to see.</p>`,
     submit: () =>
@@ -62,7 +69,8 @@ export const linksPanel = (links, nameOf) => {
     const label = hasCosts ? `${name}, ${content.toLowerCase()}` : name;
     const revoke = () => revokeLink(link).then(() => toast("The link no longer works."), toast);
     return html`<div class="entry"><div class="stack"><a href=${linkUrl(link)}>${name}</a>
-        <p class="note">${badge(content, hasCosts ? "warn" : "")} Shared on ${time(link.created)}</p></div>
+        <p class="note">${badge(content, hasCosts ? "warn" : "")}
+          ${!hasCosts && includesRepair(link.edits) ? badge("With the value after repair", "warn") : nothing} Shared on ${time(link.created)}</p></div>
       <div class="row"><button aria-label="Copy ${label}" @click=${() => showRevocable(link)}>Copy</button>
         <button aria-label="Revoke ${label}" @click=${revoke}>Revoke</button></div></div>`;
   };

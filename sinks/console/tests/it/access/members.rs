@@ -117,9 +117,14 @@ async fn every_route_refuses_a_stranger_and_all_that_a_removed_member_held() {
     let analyst = firm.redeem("/auth/session", &firm.request_link(ANALYST).await).await;
     let unused_link = firm.request_link(ANALYST).await;
     let user = firm.json(&analyst, "replica GET /api/about", "").await["user"].take();
-    for request in
-        ["GET /api/members", "PUT /api/members/a@b.c", "POST /api/keys", "GET /api/operations"]
-    {
+    for request in [
+        "GET /api/members",
+        "PUT /api/members/a@b.c",
+        "POST /api/keys",
+        "GET /api/operations",
+        "GET /api/settings",
+        "PUT /api/settings",
+    ] {
         assert_eq!(firm.status(&analyst, &format!("replica {request}"), "").await, 403);
     }
     let secrets = create_keys(&firm, &owner).await;
