@@ -158,6 +158,7 @@ pub(crate) async fn estimate(
 /// Removes what a buyer expects from a resale, and everything that is computed from it.
 fn withhold_repair(valuation: &mut Valuation) {
     valuation.after_repair = None;
+    valuation.renovated = None;
     valuation.inputs = None;
     valuation.offer = None;
     valuation.reasons.retain(|reason| reason.kind != "after_repair");
