@@ -109,8 +109,9 @@ impl Composer {
         let noun = if are_opportunities { "opportunities" } else { "updates" };
         let subject = match &cards[..] {
             [home] if count == 1 => {
-                let lead = home.gap.as_ref().unwrap_or(&home.headline);
-                format!("{lead}: {}, {}", home.price, home.address)
+                // Mail rules can rely on the beginning of the subject.
+                let gap = home.gap.as_ref().map(|gap| format!(" ({gap})")).unwrap_or_default();
+                format!("{}: {}, {}{gap}", home.headline, home.price, home.address)
             }
             _ => format!("{count} {noun} for your search: {}", saved.name),
         };

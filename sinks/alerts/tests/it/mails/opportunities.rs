@@ -122,7 +122,7 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     lead["LandLeaseYN"] = true.into();
     store.put("lead", lead.to_string()).await.unwrap();
     let text = alerts.expect_events("analyst", "lead:opportunity").await;
-    assert!(text.contains("% below market value: $360,000, 1 Main St"), "{text}");
+    assert!(text.starts_with("Opportunity: $360,000, 1 Main St"), "{text}");
     assert!(text.contains("% below market value\nOpportunity: $360,000\n"), "{text}");
     assert!(text.contains("Market value $") && text.contains("appraisal"), "{text}");
     assert!(text.contains(" as of 20") && text.contains("Leased land"), "{text}");
@@ -159,10 +159,10 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     store.put("ruin", ruin.to_string()).await.unwrap();
     put(&store, "lead", 342_000).await;
     let text = alerts.expect_events("builder", "ruin:opportunity").await;
-    assert!(text.contains("Renovation candidate: $380,000") && text.contains("after repair"));
+    assert!(text.starts_with("Renovation candidate: $380,000") && text.contains("after repair"));
     assert!(text.contains("Needs work: “Fire damage”. Sold as is: “Sold as-is”"), "{text}");
     let events = "lead:opportunity fair:opportunity lead:opportunity";
-    assert!(alerts.expect_events("analyst", events).await.contains("Opportunity: $342,000"));
+    assert!(alerts.expect_events("analyst", events).await.starts_with("Opportunity: $342,000"));
     alerts.expect_events("family", "").await;
 }
 
