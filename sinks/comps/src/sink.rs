@@ -65,9 +65,7 @@ impl Sink for CompsSink {
         let is_remapped = self.position.mapping != platbook_listing::mapping().fingerprint();
         // Listings can be divided only once their blocks are known.
         let is_indivisible = self.position.has_unplaced && self.engine.is_divided();
-        // Without their origins, `source` and `office` would silently miss the earlier offers.
-        let is_outdated = is_remapped || !self.position.has_origins;
-        if self.position.token.is_none() || is_outdated || is_indivisible {
+        if self.position.token.is_none() || is_remapped || is_indivisible {
             self.position.begin_snapshot();
         }
         Ok(self.position.token.clone().map(Token::from))

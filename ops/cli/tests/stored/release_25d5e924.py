@@ -220,6 +220,8 @@ class SixthRelease(FifthRelease):
         for filters, key in RANKINGS.items():
             assert key in ranked(filters), filters
         assert includes(ranked("zip=98120"), released["figures"])
+        # The released rows have no office, so this filter would miss them.
+        assert request("comps", "GET", f"/v1/offers?zip=98120&office=elm&{TERMS}").status == 400
         check_sketch()
         yield from check_certificate(site, Certificate(*released["certificate"]))
         yield from facts(site)

@@ -120,6 +120,7 @@ impl Task for Ranking {
     }
 
     fn run(&self, app: &App, markets: Vec<MarketId>) -> Result<Vec<Part>> {
+        self.selection.check_origins(app)?;
         let today = app.today();
         let is_broad = self.places.is_empty() && self.selection.filter.criteria.areas.is_empty();
         let name = format!("{today} {}", self.name);

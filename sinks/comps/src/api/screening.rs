@@ -113,6 +113,7 @@ impl Task for Screening {
     }
 
     fn run(&self, app: &App, markets: Vec<MarketId>) -> Result<Vec<Part>> {
+        self.selection.check_origins(app)?;
         let today = app.today();
         let mut models =
             [Tenure::Sale, Tenure::Lease].map(|it| Markets::new(&app.engine, it, today));

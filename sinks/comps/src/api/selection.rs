@@ -1,14 +1,14 @@
 //! The opportunities that a caller wants and may see.
 
 use platbook_api::Reader;
-use platbook_criteria::Filter;
 use platbook_criteria::internal::Background;
+use platbook_criteria::{Filter, bad};
 use platbook_protocol::Zip;
 use platbook_valuation::{Caveat, Caveats, Confidence, Level};
 
-use super::Result;
 use super::params::{Params, View, variant};
 use super::subject::Subject;
+use super::{App, Result};
 use crate::flag::{Flag, Flags, Kind};
 
 const CAVEATS_MAX: usize = 20;
@@ -81,6 +81,18 @@ impl Selection {
             wanted,
             unwanted: caveats(params, "without_caveat")?.iter().chain(hidden).collect(),
         })
+    }
+
+    /// Refuses the filters that would silently miss the offers which an earlier release has stored.
+    pub(super) fn check_origins(&self, app: &App) -> Result<()> {
+        let is_unused = self.background.sources.is_empty() && self.background.offices.is_empty();
+        if is_unused || app.engine.state().position.has_origins {
+            return Ok(());
+        }
+        Err(bad(
+            "`source` and `office` need a replica that has read all listings since its upgrade: \
+                 restart each replica of comps with an empty data directory, one at a time",
+        ))
     }
 
     /// Returns the flag under which a home is selected.
