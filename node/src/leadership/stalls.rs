@@ -109,8 +109,10 @@ impl Stalls {
         }
     }
 
-    fn on_handover(&self) {
+    fn on_handover(&self, shards: Vec<ShardId>) {
         let mut state = self.state();
+        // The status must not wait for the next look to say why leadership has moved.
+        state.reported = shards;
         if !std::mem::replace(&mut state.has_handed_over, true) {
             warn!("followers apply the entries that this node cannot: transferring leadership");
             state.hold.begin(Instant::now());
@@ -200,7 +202,7 @@ async fn hand_over(node: &Node, map: &ShardMap, waits: &[(RaftGroup, Wait)]) {
     }
     let willing = steady_nodes(node, map).await;
     let mut is_any = false;
-    for (group, wait) in due {
+    for (group, wait) in due.clone() {
         if let Some(heir) = group.best_successor(&wait.heirs(&willing)) {
             is_any |= group.hand_over(heir).await.is_ok();
         }
@@ -208,7 +210,7 @@ async fn hand_over(node: &Node, map: &ShardMap, waits: &[(RaftGroup, Wait)]) {
     if !is_any {
         return;
     }
-    node.health().stalls().on_handover();
+    node.health().stalls().on_handover(due.map(|(group, _)| group.shard()).collect());
     for shard in node.shards().all().iter().filter(|shard| shard.group().keeps_lead()) {
         if let Some(heir) = shard.group().best_successor(&willing) {
             // If this fails and the shard stalls too, it gets its own turn.
