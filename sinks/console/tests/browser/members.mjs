@@ -16,7 +16,9 @@ const PHOTO = "https://127.0.0.1:1/front.svg";
 
 async function firstAdministrator() {
   await run(`console invite --alerts ${urls.alerts} --public-url ${urls.firm}`);
-  const page = await visit(readFileSync(`${dir}/command.log`, "utf8").match(/\S+#setup-\w+/)[0]);
+  // The log also has the links that earlier tests have used.
+  const links = readFileSync(`${dir}/command.log`, "utf8").match(/\S+#setup-\w+/g);
+  const page = await visit(links.at(-1));
   await page.getByLabel("Email").fill("owner@example.org");
   await audit(page, "setup");
   await press(page, "Become the administrator");
