@@ -28,9 +28,6 @@ pub(super) async fn catch_up(site: &Site, members: usize, shards: usize) {
         for number in 100..160 {
             site.client.delete(id(number)).await?;
         }
-        let group = site.client.group("backup").show().await?.unwrap_or_default();
-        let joined = group["members"].as_array().map(Vec::len);
-        ensure!(group["lag"] == "0" && joined == Some(members), "{group}");
         let output = site.run("platbook-backup", &["verify", "-o", "json"]);
         let rows: Vec<Value> = serde_json::from_slice(&output.stdout)?;
         let cluster = site.client.admin().cluster().await?;
@@ -44,7 +41,15 @@ pub(super) async fn catch_up(site: &Site, members: usize, shards: usize) {
         ensure!(current.count() == shards, "{rows:?}");
         Ok(())
     };
-    wait::until("the group has caught up", TIMEOUT, check).await.expect("it does");
+    wait::until("every partition is current", TIMEOUT, check).await.expect("it is");
+    // A delete that finds nothing is reported in the stream, so the lag ends only after the last.
+    let has_no_lag = async || {
+        let group = site.client.group("backup").show().await?.unwrap_or_default();
+        let joined = group["members"].as_array().map(Vec::len);
+        ensure!(group["lag"] == "0" && joined == Some(members), "{group}");
+        Ok(())
+    };
+    wait::until("the group has caught up", TIMEOUT, has_no_lag).await.expect("it does");
 }
 
 /// Forwards connections to the router, and counts the acknowledgements in them.
