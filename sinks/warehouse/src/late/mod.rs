@@ -20,6 +20,7 @@ mod detour;
 mod fact;
 mod join;
 mod ledger;
+mod misdated;
 mod numbers;
 mod place;
 mod record;

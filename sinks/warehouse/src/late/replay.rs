@@ -13,6 +13,7 @@ use platbook_protocol::{Digest, TimeMs};
 
 use super::detour::Route;
 use super::fact::{Action, Fact};
+use super::misdated::overturns;
 use super::place::{Loser, Mark, Placement, place};
 use super::record::{Delivery, Record};
 use crate::changes::Reason;
@@ -156,8 +157,10 @@ fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment>
     for &row in rows {
         let fact = &facts[row];
         let segment = segments.last_mut().expect("there is a first segment");
-        if let Some(Origin { received, rule }) = fact.origin {
-            known.insert(received);
+        let is_new = fact.origin.is_some_and(|origin| known.insert(origin.received));
+        if is_new && previous.is_some_and(|previous| overturns(fact, previous, record)) {
+            segments.push(Segment { forced: Some(row), ..Segment::default() });
+        } else if let Some(Origin { received, rule }) = fact.origin {
             segment.messages.entry(received).or_insert(Entry { at: fact.at, rule, content: None });
         } else if previous.is_some_and(|previous| is_renumbering(fact, previous)) {
             segment.renumberings.push(row);

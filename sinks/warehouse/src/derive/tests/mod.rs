@@ -5,6 +5,7 @@ mod benchmark;
 mod index;
 mod late;
 mod meter;
+mod misdated;
 mod published;
 mod restore;
 mod retention;
