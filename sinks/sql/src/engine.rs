@@ -20,7 +20,9 @@ use platbook_server::Clock;
 use platbook_storage::Location;
 use platbook_warehouse::column::Column;
 use platbook_warehouse::error::WarehouseError;
-use platbook_warehouse::internal::{CORRECTIONS_TABLE, WholeMonths, by_zip, correction_columns};
+use platbook_warehouse::internal::{
+    CORRECTIONS_TABLE, WholeMonths, by_zip, correction_columns, published,
+};
 use platbook_warehouse::lookup::{Freshness, STATE_TABLE, index_scope};
 use platbook_warehouse::table::{Table, optional};
 use platbook_warehouse::{changes, history, market};
@@ -97,9 +99,10 @@ pub(crate) struct Engine {
     url: ObjectStoreUrl,
     runtime: Arc<RuntimeEnv>,
     tables: [Handle; 6],
-    /// `listing_changes` and the derivation state, both without files.
+    /// `listing_changes`, the derivation state and `listing_corrections`, all without files.
     header: Handle,
     state: Handle,
+    published: Handle,
     pub(crate) index: Handle,
     copies: Handle,
     whole_months: Arc<WholeMonths>,
@@ -123,6 +126,7 @@ impl Engine {
             tables: TABLES.map(|name| handle(name, Scope::files(|_| true))),
             header: handle(changes::TABLE, Scope::header()),
             state: handle(STATE_TABLE, Scope::header()),
+            published: handle(CORRECTIONS_TABLE, Scope::header()),
             index: handle(STATE_TABLE, index_scope()),
             copies: handle(by_zip::TABLE, Scope::files(|_| true)),
             whole_months: Arc::default(),
@@ -133,6 +137,14 @@ impl Engine {
     pub(crate) async fn header(&self) -> Result<Table, WarehouseError> {
         let missing = || WarehouseError::Missing { table: changes::TABLE.to_string() };
         Ok(self.header.pin().await?.ok_or_else(missing)?.clone())
+    }
+
+    async fn freshness(&self, changes: &Table) -> Result<Freshness, WarehouseError> {
+        let known = published(changes, self.published.pin().await?.as_deref());
+        match known {
+            Some(freshness) => Ok(freshness),
+            None => Ok(Freshness::of(changes, self.state.pin().await?.as_deref())),
+        }
     }
 
     /// Creates a session in which `query` can be planned.
@@ -148,17 +160,16 @@ impl Engine {
         let header = self.header().await?;
         let missed = platbook_warehouse::internal::gaps(&header);
         context.register_table(gaps::TABLE, Arc::new(gaps::table(&missed)?))?;
-        let state =
-            if query.mentions(gaps::PROGRESS_TABLE) { self.state.pin().await? } else { None };
-        let progress = gaps::progress_table(&header, state.as_deref())?;
-        drop(state);
+        let corrections =
+            if query.mentions(gaps::PROGRESS_TABLE) { self.published.pin().await? } else { None };
+        let progress = gaps::progress_table(&header, corrections.as_deref())?;
+        drop(corrections);
         context.register_table(gaps::PROGRESS_TABLE, Arc::new(progress))?;
         let coverage = Coverage::new(missed);
         let mut session =
             Session { context, pins: BTreeMap::new(), warnings: Vec::new(), coverage };
         if TABLES[1..].iter().any(|name| query.reads(name)) {
-            let freshness = Freshness::of(&header, self.state.pin().await?.as_deref());
-            session.warnings.extend(warnings::staleness(freshness, &self.at));
+            session.warnings.extend(warnings::staleness(self.freshness(&header).await?, &self.at));
         }
         self.register_tables(&mut session, query).await?;
         let lists_tables =

@@ -20,11 +20,11 @@ fn times(times: impl Iterator<Item = Option<TimeMs>>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from_iter(micros).with_data_type(Kind::Time.arrow()))
 }
 
-/// Builds the one row of [`PROGRESS_TABLE`]. `state` is the state of the derived tables.
-pub(crate) fn progress_table(changes: &Table, state: Option<&Table>) -> Result<MemTable> {
+/// Builds the one row of [`PROGRESS_TABLE`].
+pub(crate) fn progress_table(changes: &Table, corrections: Option<&Table>) -> Result<MemTable> {
     let column = |time| times(std::iter::once(time));
     let rows = RecordBatch::try_from_iter_with_nullable([
-        ("complete_until", column(state.and_then(complete_until)), true),
+        ("complete_until", column(corrections.and_then(complete_until)), true),
         ("imports_assumed_until", column(imports_assumed_until(changes.snapshot())), true),
     ])?;
     MemTable::try_new(rows.schema(), vec![vec![rows]])

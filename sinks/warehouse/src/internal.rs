@@ -10,7 +10,7 @@ pub use crate::cutover::imports_assumed_until;
 use crate::derive::Watermark;
 use crate::error::WarehouseError;
 pub use crate::gaps::{Gap, Missed, gaps};
-use crate::lookup::{self, Locator};
+use crate::lookup::{self, Freshness, Locator};
 use crate::month::Month;
 pub use crate::program::main;
 use crate::table::Table;
@@ -32,10 +32,16 @@ pub fn correction_columns() -> impl Iterator<Item = Column> {
 }
 
 /// Returns the time before which the derived tables reflect every message that reached the store,
-/// except in gaps. `state` is their state table.
-pub fn complete_until(state: &Table) -> Option<TimeMs> {
-    let ranges = Watermark::ranges(state).into_iter();
-    ranges.map(|range| Watermark::of(state, range)?.complete_until.map(TimeMs)).min()?
+/// except in gaps. The state table knows that time before the public tables have the rows, so it is
+/// read from `corrections`, the [`CORRECTIONS_TABLE`], which is published last.
+pub fn complete_until(corrections: &Table) -> Option<TimeMs> {
+    Watermark::all(corrections)?.iter().map(|one| one.complete_until.map(TimeMs)).min()?
+}
+
+/// Returns how current the public tables are, or `None` if the [`CORRECTIONS_TABLE`] does not say,
+/// as in a warehouse of an earlier release.
+pub fn published(changes: &Table, corrections: Option<&Table>) -> Option<Freshness> {
+    Some(Freshness::of(changes, corrections)).filter(|freshness| freshness.as_of.is_some())
 }
 
 /// Returns the ZIPs from which any of the listings has moved, or `None` if a range has no index

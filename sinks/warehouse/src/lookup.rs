@@ -117,9 +117,7 @@ pub struct Freshness {
 impl Freshness {
     /// Compares `listing_changes` with the [`STATE_TABLE`]. Neither handle needs to list files.
     pub fn of(changes: &Table, state: Option<&Table>) -> Freshness {
-        let watermarks: Option<Vec<Watermark>> = state.and_then(|state| {
-            Watermark::ranges(state).into_iter().map(|range| Watermark::of(state, range)).collect()
-        });
+        let watermarks = state.and_then(Watermark::all);
         let changed = audit::last_change(changes.snapshot());
         watermarks.map_or_else(Freshness::default, |all| Freshness {
             as_of: all.iter().map(Watermark::time).min(),

@@ -9,7 +9,7 @@ use platbook_delta::action::{Action, Add, Domain};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::SlotRange;
 
-use super::watermark::Watermark;
+use super::watermark::{WATERMARK, Watermark};
 use crate::column::{Column, arrow_schema};
 use crate::compact::removed;
 use crate::error::WarehouseError;
@@ -220,7 +220,11 @@ impl Tables {
                     file.partition_values.remove(ROLE);
                 }
                 let mut domains = domains_of(state, range);
-                domains.retain(|key, _| table.name() == history::TABLE && key.starts_with(SOURCE));
+                domains.retain(|key, _| match table.name() {
+                    history::TABLE => key.starts_with(SOURCE),
+                    CORRECTIONS_TABLE => key.starts_with(WATERMARK),
+                    _ => false,
+                });
                 check_existence(table, &files).await?;
                 if commit_contents(table, range, &files, &domains).await? == Committed::Done {
                     break;

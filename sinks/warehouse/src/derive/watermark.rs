@@ -16,7 +16,9 @@ use crate::table::{Table, month_of};
 use crate::{audit, ranges};
 
 /// Domain key of a range's watermark in the state table. Before its first round, the value is null.
-const WATERMARK: &str = "platbook.watermark";
+///
+/// The public table that a round commits to last has a copy, which tells what readers can see.
+pub(super) const WATERMARK: &str = "platbook.watermark";
 /// Increase this when an earlier release must not continue the state. It then rebuilds it.
 const DEFINITIONS: u32 = 4;
 /// The earliest value that is continued. Raise it to [`DEFINITIONS`] when the definition of a
@@ -85,6 +87,17 @@ impl Watermark {
         let found: Vec<_> =
             keys.take_while(|key| key.starts_with(WATERMARK)).map(|key| ranges::of(key)).collect();
         if found.is_empty() { vec![ranges::ALL] } else { found }
+    }
+
+    /// Returns the watermarks of all slots, or `None` if a range has none in this table.
+    pub(crate) fn all(table: &Table) -> Option<Vec<Watermark>> {
+        let ranges = Watermark::ranges(table);
+        let width = |range: &SlotRange| usize::from(range.last.0 - range.first.0) + 1;
+        // The pieces of a divided range can be published separately.
+        if ranges.iter().map(width).sum::<usize>() != width(&ranges::ALL) {
+            return None;
+        }
+        ranges.into_iter().map(|range| Watermark::of(table, range)).collect()
     }
 
     /// Returns the watermark of a round that starts now. Its time does not follow a clock that is

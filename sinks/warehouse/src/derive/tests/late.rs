@@ -396,11 +396,30 @@ async fn a_report_waits_for_the_rows_that_it_has_overtaken() {
     warehouse.read_reports(&mut std::mem::take(&mut store.reports)).await;
     for (rows, day) in [(0, 0), (2, 3)] {
         assert_eq!(warehouse.derive().await.rows, rows);
-        let complete = internal::complete_until(&warehouse.open(STATE_TABLE).await);
+        let complete = internal::complete_until(&warehouse.open(CORRECTIONS_TABLE).await);
         assert_eq!(complete, Some(TimeMs(start() + day * DAY_MS)));
         warehouse.catch_up(store).await;
     }
     assert_eq!(warehouse.open(late::TABLE).await.files().count(), 0);
+}
+
+#[tokio::test]
+async fn a_round_is_complete_only_once_every_table_has_it() {
+    let mut script = Script::new().await;
+    script.deliver(0, offer(0, 500)).await;
+    script.receive(3, &offer(3, 490));
+    let Script { store, warehouse } = &mut script;
+    warehouse.catch_up(store).await;
+    let changes = warehouse.open(changes::TABLE).await;
+    for commits in 1..=LOGS.len() {
+        warehouse.derive_until_killed(commits).await;
+        let corrections = warehouse.open(CORRECTIONS_TABLE).await;
+        let is_published = commits == LOGS.len();
+        let days = if is_published { 3 } else { 0 };
+        assert_eq!(internal::complete_until(&corrections), Some(TimeMs(start() + days * DAY_MS)));
+        let freshness = internal::published(&changes, Some(&corrections)).unwrap();
+        assert_eq!(freshness.is_current, is_published);
+    }
 }
 
 #[tokio::test]
