@@ -55,6 +55,8 @@ pub(super) struct Comparison {
     pub(super) partial: Sample,
     /// The accepted records that lack a column of the stored listing.
     pub(super) narrower: Sample,
+    /// The listings that the store has returned in several ZIPs.
+    pub(super) stored_twice: Sample,
     /// The partial records that have the stored listing's modification time.
     pub(super) partial_but_current: u64,
     /// The missing listings of which the copy has only the key.
@@ -108,6 +110,9 @@ pub(super) fn compare(
         ..Comparison::default()
     };
     join(&copy.listings, &stored, |id, sides| {
+        if sides.is_stored_twice {
+            comparison.stored_twice.add(&id);
+        }
         let differing = match (sides.copy, sides.stored) {
             (Some(record), _) => comparison.on_present(args, &evidence, id, record, &sides),
             (None, Some(stored)) => {

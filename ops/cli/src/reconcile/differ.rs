@@ -52,6 +52,8 @@ pub(super) struct Sides {
     pub(super) is_contested: bool,
     /// Whether the copy marks the listing as deleted. A later record overrides that.
     pub(super) is_deleted: bool,
+    /// Whether the store has returned the listing in several ZIPs.
+    pub(super) is_stored_twice: bool,
 }
 
 impl Sides {
@@ -95,6 +97,7 @@ impl Part {
     /// Records a listing from the store. All of the copy's listings must be recorded first.
     pub(super) fn on_store(&mut self, id: String, side: Side) {
         let sides = self.0.entry(id).or_default();
+        sides.is_stored_twice |= sides.stored.is_some();
         if !sides.is_equal() {
             sides.stored = Some(side);
         }
@@ -126,5 +129,7 @@ mod tests {
         }
         let equal = part.0.iter().filter(|(_, sides)| sides.is_equal()).map(|(id, _)| id.as_str());
         assert_eq!(equal.collect::<Vec<_>>(), ["key", "moved"]);
+        let twice = part.0.iter().filter(|(_, sides)| sides.is_stored_twice);
+        assert_eq!(Vec::from_iter(twice.map(|(id, _)| id.as_str())), ["moved"]);
     }
 }

@@ -48,7 +48,8 @@ struct Outcomes {
 
 /// Explains which listings are left alone, and how to change that.
 pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
-    let Comparison { outside, conflicts, partial, narrower, findings, .. } = comparison;
+    let Comparison { outside, conflicts, partial, narrower, stored_twice, findings, .. } =
+        comparison;
     let mut notes = Vec::from_iter(findings.gap.iter().map(|gap| format!("warning: {gap}")));
     for (facet, listings) in outside {
         let (count, examples, name) = (listings.count, listings.examples(), facet.name());
@@ -83,6 +84,14 @@ pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
              those values",
             narrower.count,
             narrower.examples()
+        ));
+    }
+    if stored_twice.count > 0 {
+        notes.push(format!(
+            "warning: {} listings {} were read in several ZIPs; unless they have just moved, run \
+             `platbook cluster verify`, which removes the wrong rows",
+            stored_twice.count,
+            stored_twice.examples()
         ));
     }
     notes
