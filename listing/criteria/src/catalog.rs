@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::Measure;
 use crate::background::{DAYS_MAX, NAMES_MAX};
+use crate::openapi::{Components, Document, Parameter, QueryParameter, Schema, Type};
 
 /// What a document writes in place of the filters: a reference in the parameters of an operation,
 /// and a property in a schema.
@@ -91,26 +92,26 @@ pub enum Values {
     Stored,
 }
 
-fn schema(kind: Kind, values: Values) -> Value {
-    let typed = |name: &str| match values {
-        Values::Requested => json!(name),
-        Values::Stored => json!([name, "string"]),
+fn schema(kind: Kind, values: Values, description: Option<String>) -> Schema {
+    let plain = |name| Schema { description, ..Schema::of(Type::One(name)) };
+    let (name, minimum, maximum) = match kind {
+        Kind::List | Kind::Names => {
+            let is_limited = kind == Kind::Names || values == Values::Stored;
+            let items = Some(Box::new(Schema::of(Type::One("string"))));
+            return Schema { items, max_items: is_limited.then_some(NAMES_MAX), ..plain("array") };
+        }
+        Kind::Text => return plain("string"),
+        Kind::Integer => ("integer", None, None),
+        Kind::Count => ("integer", Some(0), None),
+        Kind::Days => ("integer", Some(0), Some(DAYS_MAX)),
+        Kind::Number => ("number", None, None),
+        Kind::Flag => ("boolean", None, None),
     };
-    let texts = json!({"type": "string"});
-    match kind {
-        Kind::List if values == Values::Requested => json!({"type": "array", "items": texts}),
-        Kind::List | Kind::Names => json!({"type": "array", "items": texts, "maxItems": NAMES_MAX}),
-        Kind::Text => texts,
-        Kind::Integer => json!({"type": typed("integer")}),
-        Kind::Count => json!({"type": typed("integer"), "minimum": 0}),
-        Kind::Days => json!({"type": typed("integer"), "minimum": 0, "maximum": DAYS_MAX}),
-        Kind::Number => json!({"type": typed("number")}),
-        Kind::Flag => json!({"type": typed("boolean")}),
-    }
-}
-
-fn reference(name: &str) -> Value {
-    json!({"$ref": format!("#/components/parameters/{name}")})
+    let r#type = match values {
+        Values::Requested => Type::One(name),
+        Values::Stored => Type::Either([name, "string"]),
+    };
+    Schema { r#type, minimum, maximum, ..plain(name) }
 }
 
 /// Parses a service's OpenAPI document, and puts the filters where it has the placeholder
@@ -118,40 +119,33 @@ fn reference(name: &str) -> Value {
 ///
 /// # Panics
 ///
-/// Panics unless the document is a JSON object.
+/// Panics unless the text is an OpenAPI document with paths and components.
 pub fn with_filters(document: &str, values: Values) -> Value {
-    let mut document: Value = document.parse().expect("the document is valid JSON");
+    let mut document: Document = serde_json::from_str(document).expect("the document is valid");
     let mut has_parameters = false;
-    let paths = document["paths"].as_object_mut().into_iter().flat_map(|all| all.values_mut());
-    for operation in paths.filter_map(Value::as_object_mut).flat_map(|all| all.values_mut()) {
-        let Some(Value::Array(list)) = operation.get_mut("parameters") else { continue };
-        let Some(at) = list.iter().position(|it| *it == reference(PLACEHOLDER)) else { continue };
-        let missing = all().filter(|(name, ..)| list.iter().all(|own| own["name"] != **name));
-        let missing: Vec<_> = missing.map(|(name, ..)| reference(&name)).collect();
+    for list in document.parameter_lists() {
+        let placeholder = Parameter::reference(PLACEHOLDER);
+        let Some(at) = list.iter().position(|it| *it == placeholder) else { continue };
+        let names = all().map(|(name, ..)| name);
+        let missing = names.filter(|name| list.iter().all(|own| own.name.as_ref() != Some(name)));
+        let missing: Vec<_> = missing.map(|name| Parameter::reference(&name)).collect();
         list.splice(at..=at, missing);
         has_parameters = true;
     }
-    let components = &mut document["components"];
+    let Components { parameters, schemas, .. } = &mut document.components;
     for (name, kind, description) in all().filter(|_| has_parameters) {
-        let own = &mut components["parameters"][&name];
-        if own.is_null() {
-            let schema = schema(kind, values);
-            *own =
-                json!({"name": name, "in": "query", "description": description, "schema": schema});
-        }
+        let schema = schema(kind, values, None);
+        let parameter = QueryParameter { name: name.clone(), r#in: "query", description, schema };
+        parameters.entry(name).or_insert(json!(parameter));
     }
-    for one in components["schemas"].as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
-        if let Some(Value::Object(properties)) = one.get_mut("properties")
-            && properties.remove(PLACEHOLDER).is_some()
-        {
+    for properties in schemas.values_mut().filter_map(|one| one.properties.as_mut()) {
+        if properties.remove(PLACEHOLDER).is_some() {
             for (name, kind, description) in all() {
-                let mut schema = schema(kind, values);
-                schema["description"] = description.into();
-                properties.entry(name).or_insert(schema);
+                properties.entry(name).or_insert(json!(schema(kind, values, Some(description))));
             }
         }
     }
-    document
+    json!(document)
 }
 
 #[cfg(test)]
@@ -178,6 +172,21 @@ mod tests {
         Background::take(&mut pairs).unwrap();
         assert_eq!(pairs, []);
         assert!(MAY_REPEAT.iter().all(|name| lists().contains(name)));
+    }
+
+    fn reference(name: &str) -> Value {
+        json!({"$ref": format!("#/components/parameters/{name}")})
+    }
+
+    #[test]
+    fn a_document_without_the_placeholder_is_unchanged() {
+        let path = json!({"summary": "A", "parameters": [reference("id")], "get": {"tags": []}});
+        let schemas = json!({"A": {"type": "string"}, "B": {"properties": {}}});
+        let document = json!({
+            "openapi": "3.1.0", "paths": {"/a": path},
+            "components": {"schemas": schemas, "responses": {}},
+        });
+        assert_eq!(with_filters(&document.to_string(), Values::Stored), document);
     }
 
     #[test]

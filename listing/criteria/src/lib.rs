@@ -14,6 +14,7 @@ pub mod internal;
 mod keys;
 mod measure;
 mod number;
+mod openapi;
 pub mod place;
 mod plural;
 pub mod public;
