@@ -69,6 +69,10 @@ pub(crate) struct PullArgs {
     /// 5%; in a small source, 20% but at most 100]
     #[arg(long, value_name = "N")]
     pub(crate) max_deletes: Option<MaxDeletes>,
+    /// Keep the price cuts and returns to the market that polls reveal, in the field
+    /// `@platbook.history` of each listing that does not state them
+    #[arg(long)]
+    pub(crate) track_history: bool,
     /// How listings get their Media records [default: the preset's, or detected]
     #[arg(long, value_enum)]
     pub(crate) media: Option<Media>,

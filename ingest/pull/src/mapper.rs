@@ -91,6 +91,11 @@ impl Mapper {
         self.mapping.is_some()
     }
 
+    /// Returns whether the store would accept a body, which may have grown beyond its limit.
+    pub(crate) fn accepts(&self, body: &[u8]) -> bool {
+        self.parser.message(body).is_ok()
+    }
+
     /// Applies the mapping and its checks. Blocks.
     pub(crate) fn map(
         &self,

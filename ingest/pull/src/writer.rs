@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_client::admin::QuarantinePut;
 use platbook_client::{Client, Listing, ListingId, Message};
+use platbook_listing::internal::{with_history, without_history};
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::problem::{Code, ErrorClass};
@@ -37,13 +38,19 @@ const CLOCK_TOLERANCE_MS: u64 = 60_000;
 /// A record, compared with its stored listing.
 struct Outgoing {
     record: Mapped,
-    /// The body to store, which links only to the photos that have been copied.
+    /// The provider's body, which links only to the photos that have been copied.
     body: Bytes,
+    /// The same with the observed history, if the listing has one.
+    tracked: Option<Bytes>,
     /// Whether the provider has changed it. The overlap repeats records, and photos add links.
     is_change: bool,
 }
 
 impl Outgoing {
+    fn body_to_store(&self) -> &Bytes {
+        self.tracked.as_ref().unwrap_or(&self.body)
+    }
+
     fn rejection(&self, code: &str, detail: &str) -> Rejection {
         // A retry must delete the listing, whereas the provider's record would store it.
         let delete = || json!({"op": "delete", "id": self.record.id.as_str()}).to_string().into();
@@ -109,7 +116,7 @@ impl Writer {
         let mut pushed = Vec::new();
         let mut rejections = Vec::new();
         for (record, stored) in records.into_iter().zip(stored) {
-            let outgoing = self.compare(record, stored.as_ref(), purpose)?;
+            let outgoing = self.compare(record, stored.as_ref(), timing.requested, purpose)?;
             match self.message(&outgoing, stored.as_ref()) {
                 Ok(Some(_)) if self.settings.is_dry_run => {
                     if outgoing.is_change && self.predict(&outgoing.record.key, purpose) {
@@ -152,14 +159,18 @@ impl Writer {
         &self,
         record: Mapped,
         stored: Option<&Listing>,
+        at: TimeMs,
         purpose: Purpose,
     ) -> Result<Outgoing> {
         let mut body = record.body.clone();
         if record.is_withdrawn {
-            return Ok(Outgoing { record, body, is_change: stored.is_some() });
+            return Ok(Outgoing { record, body, tracked: None, is_change: stored.is_some() });
         }
         let new = std::str::from_utf8(&record.body)?;
-        let old = stored.map_or(Ok(""), |stored| std::str::from_utf8(stored.body()))?;
+        let stored = stored.map_or(&[][..], |stored| stored.body());
+        // An observed history is no difference from the provider's record.
+        let plain = (new.as_bytes() != stored).then(|| without_history(stored)).flatten();
+        let old = std::str::from_utf8(plain.as_deref().unwrap_or(stored))?;
         let mut is_change = new != old;
         if self.settings.copies_photos {
             let source = &self.settings.source;
@@ -172,7 +183,19 @@ impl Writer {
             body = Bytes::copy_from_slice(old.as_bytes());
             is_change = false;
         }
-        Ok(Outgoing { record, body, is_change })
+        let tracked = if body == old.as_bytes() {
+            plain.is_some().then(|| Bytes::copy_from_slice(stored))
+        } else {
+            // A listing keeps its history without the flag, because it could not be observed again.
+            let is_tracked = plain.is_some() || self.settings.tracks_history && !stored.is_empty();
+            is_tracked.then(|| self.with_history(stored, &body, at)).flatten()
+        };
+        Ok(Outgoing { record, body, tracked, is_change })
+    }
+
+    fn with_history(&self, stored: &[u8], body: &[u8], at: TimeMs) -> Option<Bytes> {
+        let [stored, record] = [stored, body].map(platbook_listing::read);
+        with_history(&stored, &record, at).filter(|body| self.mapper.accepts(body)).map(Bytes::from)
     }
 
     fn count(&self, Outgoing { record, body, .. }: &Outgoing) {
@@ -255,7 +278,7 @@ impl Writer {
         let message = if record.is_withdrawn {
             Message::delete(&record.id)
         } else {
-            Message::upsert(outgoing.body.clone())
+            Message::upsert(outgoing.body_to_store().clone())
         };
         message
             .map(Some)
@@ -272,7 +295,7 @@ impl Writer {
         let mut posted = Vec::new();
         let ids: Vec<_> = written.iter().map(|outgoing| outgoing.record.id.clone()).collect();
         for (outgoing, stored) in written.iter().zip(self.read(&ids).await?) {
-            let Outgoing { record, body, .. } = outgoing;
+            let (record, body) = (&outgoing.record, outgoing.body_to_store());
             let modified = match stored {
                 Some(stored) if stored.body() == body => continue,
                 Some(stored) => {

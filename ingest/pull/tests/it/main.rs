@@ -70,6 +70,11 @@ fn a_source_is_migrated_keeps_its_feed_through_new_tokens_and_is_retired() {
 }
 
 #[test]
+fn polls_keep_the_cuts_that_they_see_and_a_repeated_record_writes_nothing() {
+    run(&["history"]);
+}
+
+#[test]
 fn a_source_whose_group_was_deleted_is_copied_again() {
     run(&["deleted_group"]);
 }

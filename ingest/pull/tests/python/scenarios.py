@@ -97,6 +97,30 @@ def formats(stage: Stage) -> None:
         assert "revision" in before and before in stage.run("explain", str(first)).stdout
 
 
+def history(stage: Stage) -> None:
+    provider = Provider()
+
+    def poll(price: int, *flags: str, **fields: Any) -> dict[str, int]:
+        provider.put("L0", ListPrice=price, **fields)
+        assert stage.pull(provider, *flags)["written"] == 1
+        found: dict[str, int] = stage.listings()["L0"].get("@platbook.history", {})
+        return found
+
+    def revision() -> str:
+        return stage.run("explain", "L0").stdout.splitlines()[0]
+
+    assert poll(510_000) == poll(500_000) == {}
+    cut = poll(470_000, "--track-history")
+    assert (cut["first_price"], cut["cuts"]) == (500_000, 1), cut
+    # The overlap repeats the record, and the sweep compares it.
+    before = revision()
+    assert stage.pull(provider, "--track-history", *SWEEP)["written"] == 0
+    assert "revision" in before and revision() == before
+    # The history is kept up to date without the flag.
+    assert poll(470_000, PublicRemarks="Freshly painted") == cut
+    assert poll(450_000)["cuts"] == 2
+
+
 def slow_sweeps(stage: Stage) -> None:
     provider = Provider()
     provider.fill(60)
