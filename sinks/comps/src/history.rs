@@ -7,23 +7,68 @@ use platbook_listing::{Listing, Status};
 
 /// The encoding is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
-pub(crate) struct History {
+struct Counts {
     cuts: u8,
     has_returned: bool,
 }
 
+impl Counts {
+    fn activity(self, days_on_market: Option<u32>) -> Activity {
+        Activity { days_on_market, cuts: self.cuts, back_on_market: self.has_returned }
+    }
+}
+
+/// All that is known, and the part of it that the listing itself records. The encoding is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub(crate) struct History {
+    cuts: u8,
+    rest: Rest,
+}
+
+/// The first two variants have the encoding of the flag that format 7 has in this place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+enum Rest {
+    #[default]
+    NotReturned,
+    Returned,
+    /// Since format 8: the service has seen more than the listing records.
+    Seen {
+        has_returned: bool,
+        recorded: Counts,
+    },
+}
+
 impl History {
+    fn new(known: Counts, recorded: Counts) -> History {
+        let rest = match known.has_returned {
+            has_returned if known != recorded => Rest::Seen { has_returned, recorded },
+            true => Rest::Returned,
+            false => Rest::NotReturned,
+        };
+        History { cuts: known.cuts, rest }
+    }
+
+    fn known(self) -> Counts {
+        let has_returned =
+            matches!(self.rest, Rest::Returned | Rest::Seen { has_returned: true, .. });
+        Counts { cuts: self.cuts, has_returned }
+    }
+
+    fn recorded(self) -> Counts {
+        if let Rest::Seen { recorded, .. } = self.rest { recorded } else { self.known() }
+    }
+
     pub(crate) fn read(listing: &Listing<'_>) -> History {
-        let known = platbook_listing::internal::History::of(listing);
-        History { cuts: known.cuts, has_returned: known.has_returned }
+        let own = platbook_listing::internal::History::of(listing);
+        let recorded = Counts { cuts: own.cuts, has_returned: own.has_returned };
+        History::new(recorded, recorded)
     }
 
     /// Adds the history of the offer that this one replaces.
     pub(crate) fn after(self, old: History, is_cut: bool) -> History {
-        History {
-            cuts: self.cuts.max(old.cuts.saturating_add(is_cut.into())),
-            has_returned: self.has_returned || old.has_returned,
-        }
+        let cuts = self.cuts.max(old.cuts.saturating_add(is_cut.into()));
+        let has_returned = self.known().has_returned || old.known().has_returned;
+        History::new(Counts { cuts, has_returned }, self.recorded())
     }
 
     /// Adds the status of the previous version, which has no row unless it could be bought.
@@ -36,11 +81,17 @@ impl History {
                 )
         });
         let was_absent = status == Some(platbook_listing::internal::OFF_THE_MARKET);
-        History { has_returned: self.has_returned || had_left || was_absent, ..self }
+        let has_returned = self.known().has_returned || had_left || was_absent;
+        History::new(Counts { cuts: self.cuts, has_returned }, self.recorded())
     }
 
     pub(crate) fn activity(self, days_on_market: Option<u32>) -> Activity {
-        Activity { days_on_market, cuts: self.cuts, back_on_market: self.has_returned }
+        self.known().activity(days_on_market)
+    }
+
+    /// Returns the activity without what only this service has seen, as search knows it.
+    pub(crate) fn recorded_activity(self, days_on_market: Option<u32>) -> Activity {
+        self.recorded().activity(days_on_market)
     }
 }
 
@@ -65,9 +116,27 @@ mod tests {
 
     #[test]
     fn a_first_appearance_is_no_return() {
-        let back = |status| read("").after(read("").after_status(status), false).has_returned;
+        let back =
+            |status| read("").after(read("").after_status(status), false).known().has_returned;
         assert_eq!([None, Some("Coming Soon"), Some("Incomplete")].map(back), [false; 3]);
         assert_eq!([Some("Pending"), Some("Withdrawn")].map(back), [true; 2]);
-        assert!(read(r#","BackOnMarketDate":"2026-03-01","ListDate":"2026-01-01""#).has_returned);
+        let stated = read(r#","BackOnMarketDate":"2026-03-01","ListDate":"2026-01-01""#);
+        assert!(stated.known().has_returned);
+    }
+
+    #[test]
+    fn what_the_service_has_seen_is_stored_apart_from_what_the_listing_records() {
+        let stated = read(r#","OriginalListPrice":450000"#);
+        let seen = stated.after_status(Some("Pending")).after(stated, true);
+        assert_eq!(seen.recorded_activity(None), stated.activity(None));
+        let returned = read(r#","@platbook.history":{"cuts":3,"returns":1}"#);
+        // The second has two cuts and a return, of which the listing records only one cut.
+        for (history, stored) in
+            [(stated, &[1, 0][..]), (seen, &[2, 2, 1, 1, 0]), (returned, &[3, 1])]
+        {
+            let mut bytes = Vec::new();
+            platbook_protocol::codec::encode_into(&history, &mut bytes);
+            assert_eq!(bytes, stored, "raise database::FORMAT");
+        }
     }
 }

@@ -17,6 +17,7 @@ use super::subject::Subject;
 use super::{App, Result, grid, reasons, unreadable};
 use crate::engine::{Board, Tenure};
 use crate::flag::{Flags, Intervals};
+use crate::history::History;
 use crate::relisting::Spell;
 use crate::row::{Exposure, Row, asked, key};
 use crate::valuation::{Abstained, AfterRepair, Details, Rent, Valuation, round};
@@ -56,7 +57,9 @@ impl App {
         }
         let (valuation, flags) = self.value(subject, &selection.view, &Overrides::default())?;
         let flags = flags.filter(|_| {
-            selection.background.activity.accepts(valuation.activity.unwrap_or_default())
+            let of_home = || valuation.activity.unwrap_or_default();
+            let history = History::read(&subject.listing);
+            selection.accepts_activity(history, valuation.days_on_market, of_home)
         });
         Ok(flags.and_then(|flags| selection.select(&flags)).map(|_| valuation))
     }

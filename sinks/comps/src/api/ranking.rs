@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platbook_api::Reader;
-use platbook_criteria::internal::ActivityFilter;
 use platbook_criteria::place::Bounds;
 use platbook_criteria::{Filter, Measure, bad};
 use platbook_listing::HomeIndex;
@@ -124,7 +123,7 @@ impl Task for Ranking {
         let today = app.today();
         let is_broad = self.places.is_empty() && self.selection.filter.criteria.areas.is_empty();
         let name = format!("{today} {}", self.name);
-        let needs_activity = self.selection.background.activity != ActivityFilter::default();
+        let needs_activity = self.selection.needs_earlier_listings();
         let mut total = 0;
         let mut best: Vec<Ranked> = Vec::new();
         for id in markets {
@@ -225,7 +224,8 @@ impl Ranking {
             let flag = selection.select(&one.flags);
             let activity = || unsold.activity(&one.spell(*key, today));
             let flag = flag.filter(|_| {
-                has_origin(&one.origin) && selection.background.activity.accepts(activity())
+                has_origin(&one.origin)
+                    && selection.accepts_activity(one.history, one.exposure.days(today), activity)
             });
             let flag = flag.filter(|_| is_allowed && matches(one.zip, &one.profile))?;
             let flagged_at = *board.flagged_at.get(key).filter(|at| **at >= self.flagged_since)?;

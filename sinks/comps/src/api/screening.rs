@@ -129,7 +129,8 @@ impl Task for Screening {
                     && self.selection.accepts_caveats(row.sale.home.details().caveats)
                 {
                     let activity = unsold.activity(&Spell::of(&row, today));
-                    if self.selection.background.activity.accepts(activity) {
+                    let days = row.exposure.days(today);
+                    if self.selection.accepts_activity(row.history, days, || activity) {
                         candidates.extend(self.assess(row, activity, &mut models)?);
                     }
                 }

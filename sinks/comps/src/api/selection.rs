@@ -1,7 +1,7 @@
 //! The opportunities that a caller wants and may see.
 
 use platbook_api::Reader;
-use platbook_criteria::internal::Background;
+use platbook_criteria::internal::{Activity, ActivityFilter, Background};
 use platbook_criteria::{Filter, bad};
 use platbook_protocol::Zip;
 use platbook_valuation::{Caveat, Caveats, Confidence, Level};
@@ -10,6 +10,7 @@ use super::params::{Params, View, variant};
 use super::subject::Subject;
 use super::{App, Result};
 use crate::flag::{Flag, Flags, Kind};
+use crate::history::History;
 
 const CAVEATS_MAX: usize = 20;
 
@@ -24,10 +25,20 @@ enum Kinds {
     All,
 }
 
+/// The values of the `history` parameter: what the filters on days, cuts and returns examine.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    /// The listing, the home's earlier listings, and the changes that the service has seen.
+    Home,
+    /// Only what the listing records, which is what search and saved searches examine.
+    Listing,
+}
+
 pub(super) struct Selection {
     pub(super) filter: Filter,
     pub(super) view: View,
     pub(super) background: Background,
+    scope: Scope,
     kinds: Kinds,
     levels: &'static [Level],
     confidence: Confidence,
@@ -73,6 +84,8 @@ impl Selection {
             filter,
             view: View::take(params, reader, 3)?,
             background: Background::take(&mut params.0)?,
+            scope: params
+                .choice("history", &[("home", Scope::Home), ("listing", Scope::Listing)])?,
             kinds,
             levels: params.choice("level", &levels)?,
             // No value after repair has high confidence, so that filter would select nothing.
@@ -133,6 +146,24 @@ impl Selection {
             && (listing.allows_valuation() || self.view.is_full)
             && self.background.sold_within_days.is_none()
             && self.background.accepts_origin(id.as_deref().unwrap_or_default(), listing)
+    }
+
+    /// Returns whether the selection depends on the earlier listings of homes.
+    pub(super) fn needs_earlier_listings(&self) -> bool {
+        self.scope == Scope::Home && self.background.activity != ActivityFilter::default()
+    }
+
+    /// Tests the activity of an offer, given its own history and days, and those of its home.
+    pub(super) fn accepts_activity(
+        &self,
+        history: History,
+        days_on_market: Option<u32>,
+        of_home: impl FnOnce() -> Activity,
+    ) -> bool {
+        self.background.activity.accepts(match self.scope {
+            Scope::Home => of_home(),
+            Scope::Listing => history.recorded_activity(days_on_market),
+        })
     }
 
     pub(super) fn accepts_zip(&self, zip: Zip) -> bool {

@@ -37,6 +37,9 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
     for (query, expected) in [
         ("min_cuts=2&back_on_market=true", &["taxed"][..]),
         ("min_cuts=3", &[]),
+        // Its versions state neither the cuts nor the return, so search does not know them.
+        ("min_cuts=1&source=metro-mls&history=listing", &[]),
+        ("back_on_market=true&source=metro-mls&history=listing", &[]),
         ("source=coast&source=metro-mls&office=oak+co", &["taxed"]),
         ("source=coast&office=oak+co", &[]),
         ("sold_within_days=30", &[]),
@@ -45,6 +48,8 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
         assert_eq!(ids(&rank(service, &format!("{LOAN}&{query}")).await), expected, "{query}");
     }
     assert_eq!(Vec::from_iter(service.opportunities("min_cuts=2").await.iter().map(id)), ["stale"]);
+    let stated = service.opportunities("min_cuts=1&history=listing").await;
+    assert!(stated.iter().any(|it| id(it) == "stale"));
     assert!(service.opportunities("office=nobody").await.is_empty());
     let repaired = service.get(&format!("/v1/estimates/ruin?{RESALE}&set_condition=good")).await;
     assert_eq!(repaired["offer"]["missing"], json!(["repairs"]));
@@ -145,6 +150,12 @@ async fn check_relisting(store: &Store, service: &Service, fresh: &Value) {
     let page = rank(service, &format!("{RESALE}&{filter}")).await;
     assert_eq!((ids(&page), &page["offers"][0]["offer"]), (vec!["second"], &before["offer"]));
     assert_eq!(Vec::from_iter(service.opportunities(filter).await.iter().map(id)), ["second"]);
+    for (filter, is_selected) in [(filter, false), ("max_days_on_market=0", true)] {
+        let filter = format!("{filter}&history=listing");
+        let page = rank(service, &format!("{RESALE}&{filter}")).await;
+        let flagged = service.opportunities(&filter).await.iter().any(|it| id(it) == "second");
+        assert_eq!([ids(&page).contains(&"second"), flagged], [is_selected; 2], "{filter}");
+    }
 }
 
 /// A market without sales, in which one home has no area and all have a high fee.
