@@ -1,6 +1,7 @@
 //! Cards: the public projection of a listing, with the derived figures that pages display.
 
 use platbook_criteria::Measure;
+use platbook_listing::internal::History;
 use platbook_listing::{Date, Listing, Price};
 use platbook_protocol::TimeMs;
 use serde::Serialize;
@@ -20,6 +21,7 @@ pub(crate) fn build(
         pictures.retain(|url| url.as_str().is_some_and(&shows));
     }
     let address = listing.address();
+    let History { cuts, has_returned, .. } = History::of(&listing);
     let mut card = json!({
         "id": id,
         "address": address.to_string(),
@@ -27,6 +29,8 @@ pub(crate) fn build(
         "zip": listing.zip().as_str(),
         "price_per_sqft": Measure::PricePerSqft.of(&listing),
         "price_cut": Measure::PriceCut.of(&listing).filter(|_| !listing.is_closed()),
+        "cuts": cuts,
+        "back_on_market": has_returned,
         "monthly_fee": Measure::Hoa.of(&listing).filter(|fee| *fee > 0),
         "days_on_market": listing.time_on_market(stored_at).and_then(|time| time.days(today)),
     });
@@ -127,6 +131,14 @@ mod tests {
             };
             (1..8).for_each(|spelling| assert_eq!(figures(spelling), figures(0), "seed {seed}"));
         }
+    }
+
+    #[test]
+    fn a_card_has_the_history_that_its_listing_records() {
+        let history = json!({"first_price": 500_000, "cuts": 2, "returns": 1});
+        let card = card(&json!({"ListPrice": 470_000, "@platbook.history": history})).unwrap();
+        let found = ["price_cut", "cuts", "back_on_market"].map(|name| &card[name]);
+        assert_eq!(json!(found), json!([30_000, 2, true]));
     }
 
     #[test]

@@ -78,6 +78,8 @@ interface Card {
   listing: Listing;
   price_per_sqft: number | null;
   price_cut: number | null;
+  cuts: number;
+  back_on_market: boolean;
   monthly_fee: number | null;
   days_on_market: number | null;
   highlights?: string[];

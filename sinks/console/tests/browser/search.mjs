@@ -27,7 +27,13 @@ export function searchTests() {
     await press(page, "Show homes");
     await seeCount(page, "status=Active&city=Seattle&min_beds=2&max_price=600000");
     assert.equal(await box.inputValue(), "seattle under 600k");
-    await page.goBack();
+    await press(page, "Filters");
+    await page.getByRole("textbox", { name: "Listing office" }).fill("Oak, Elm & Co.");
+    await page.getByRole("textbox", { name: /^Source/ }).fill("Metro MLS");
+    await press(page, "Show homes");
+    await press(page, "Remove Listed by Oak, Elm & Co.");
+    assert.deepEqual(new URL(page.url()).searchParams.getAll("source"), ["Metro MLS"]);
+    for (let step = 0; step < 3; step++) await page.goBack();
     await press(page, /Remove 3/);
     await seeCount(page, "status=Active&city=Seattle&max_price=600000");
     await search(page, "sold 98103");

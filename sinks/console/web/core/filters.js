@@ -15,7 +15,7 @@ export const MINIMUMS = [
   "without_caveat",
 ];
 
-/** The filters on an offer's history, to which the comps service adds the home's earlier listings. */
+/** The filters on an offer's history, which `history=home` extends to the home's earlier listings. */
 export const ACTIVITY = ["min_days_on_market", "max_days_on_market", "min_cuts", "back_on_market"];
 
 /** @type {Record<string, string>} */
@@ -71,6 +71,7 @@ const CAPTIONS = {
   max_days_on_market: (days) => `Up to ${plural(Number(days), "day")} on the market`,
   min_cuts: (cuts) => `${cuts}+ price cuts`,
   back_on_market: (value) => (value === "true" ? "Back on the market" : "Any history"),
+  history: (scope) => (scope === "home" ? "With earlier listings" : "Current listing only"),
   distressed: () => "Including distressed sales",
 };
 
@@ -101,6 +102,17 @@ export const filtersOf = (params) =>
       ([name, value]) => isFilter(name) && value && (value !== "any" || name.endsWith("caveat")),
     ),
   );
+
+/**
+ * Returns the filters for the comps service, which by default would select other homes than search.
+ * @param {URLSearchParams} params
+ */
+export function rankingFilters(params) {
+  const filters = filtersOf(params);
+  if (!filters.has("history") && ACTIVITY.some((name) => filters.has(name)))
+    filters.set("history", "listing");
+  return filters;
+}
 
 /** @param {[string, string]} filter */
 export function caption([name, value]) {

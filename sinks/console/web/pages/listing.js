@@ -25,7 +25,16 @@ import {
 import { html, nothing } from "../core/html.js";
 import { valuationPath } from "../core/navigation.js";
 import { HomeMap } from "../map/map.js";
-import { actions, badges, locality, picture, pinOf, price, title } from "../ui/card.js";
+import {
+  actions,
+  badges,
+  locality,
+  picture,
+  pinOf,
+  price,
+  title,
+  unrecordedCuts,
+} from "../ui/card.js";
 import { priceChart } from "../ui/chart.js";
 import { comparablePin, comparables } from "../ui/comparables.js";
 import { gapNotice } from "../ui/gaps.js";
@@ -106,6 +115,7 @@ const priceHistory = (home, timeline) => {
   return html`${priceChart([{ label: "Price", home, timeline }])}
     ${table(["Date", "Event", "Price"], rows.reverse())}
     ${about.warehouse ? nothing : html`<p class="note">This site keeps no history, so the home may have had earlier prices that its listing does not state.</p>`}
+    ${timeline.events.some(({ event }) => event === "Price cut") ? unrecordedCuts([home]) : nothing}
     ${gapNotice([timeline.gaps])}
     ${timeline.incomplete ? html`<p class="notice warn">Earlier changes are unavailable right now.</p>` : nothing}`;
 };

@@ -17,7 +17,7 @@ import {
 import { html, nothing } from "../core/html.js";
 import { listingPath, query, setQuery } from "../core/navigation.js";
 import { HomeMap } from "../map/map.js";
-import { cards, facts, pinOf, price, title } from "../ui/card.js";
+import { cards, facts, pinOf, price, title, unrecordedCuts } from "../ui/card.js";
 import { chip, segments, select, zipForm } from "../ui/controls.js";
 import { gapNotice } from "../ui/gaps.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
@@ -118,7 +118,7 @@ function priceCuts(all) {
     html`<span class="nowrap">${badge(`−${shortMoney(home.price_cut)}`, "warn")}</span>`,
   ]);
   return rows.length
-    ? table(["Home", "Price", "Cut"], rows)
+    ? html`${table(["Home", "Price", "Cut"], rows)}${unrecordedCuts(cuts)}`
     : html`<p class="muted">No recent price cuts are known. One can take an hour to appear.</p>`;
 }
 

@@ -11,7 +11,7 @@ import { conditionalReader, readCards, readPages } from "../core/api.js";
 import { downloadCsv } from "../core/csv.js";
 import { entries, hasEntries, isDismissed, loadEntries } from "../core/entries.js";
 import { readEstimates } from "../core/estimates.js";
-import { caption, filtersOf, KINDS } from "../core/filters.js";
+import { caption, filtersOf, KINDS, rankingFilters } from "../core/filters.js";
 import { MISSING, money, number, plural, shortMoney } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
 import { bestFirst, gapLabel, gapOf, gapText, isGap } from "../core/leads.js";
@@ -140,7 +140,7 @@ const shortlistRows = async (signal) => {
 const opportunityRows = async (signal) => {
   /** @type {Opportunities[]} */
   const pages = await readPages(
-    `/api/opportunities?comparables=0&${filtersOf(query())}`,
+    `/api/opportunities?comparables=0&${rankingFilters(query())}`,
     EXPORT_ROWS_MAX,
     signal,
   );
@@ -280,7 +280,7 @@ export function show(page) {
   const leads = page.load(
     async (signal) => {
       const [found] = await Promise.all([
-        readLeads(`/api/leads?${filtersOf(query())}`, signal),
+        readLeads(`/api/leads?${rankingFilters(query())}`, signal),
         own.promptly(),
       ]);
       onListings(found.briefs);

@@ -3,7 +3,7 @@ import { about, favourites, loadFavourites, toggleFavourite } from "../core/acco
 import { readCards, request } from "../core/api.js";
 import { entries, homeEntries, loadEntries, setEntry } from "../core/entries.js";
 import { readEstimates } from "../core/estimates.js";
-import { caption, isFilter, MINIMUMS } from "../core/filters.js";
+import { ACTIVITY, caption, isFilter, MINIMUMS } from "../core/filters.js";
 import { joined, money, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath, valuationPath } from "../core/navigation.js";
@@ -34,8 +34,9 @@ function filtersOf(search) {
     for (const one of AREAS.includes(name) ? [value] : [value].flat())
       filters.append(name, `${one}`);
   }
-  for (const [name, value] of new URLSearchParams(search.strategy))
-    if (isFilter(name)) filters.append(name, value);
+  const strategy = new URLSearchParams(search.strategy);
+  for (const [name, value] of strategy) if (isFilter(name)) filters.append(name, value);
+  if (ACTIVITY.some((name) => strategy.has(name))) filters.set("history", "home");
   return filters;
 }
 

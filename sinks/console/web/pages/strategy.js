@@ -3,7 +3,7 @@ import { about, requireFavourites } from "../core/account.js";
 import { readCards, request } from "../core/api.js";
 import { offerDefaults } from "../core/defaults.js";
 import { entries, isDismissed, loadEntries } from "../core/entries.js";
-import { filtersOf } from "../core/filters.js";
+import { filtersOf, rankingFilters } from "../core/filters.js";
 import { number, plural } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
 import { query, setQuery } from "../core/navigation.js";
@@ -44,7 +44,7 @@ const isOpen = ({ id, asking_price: price }) => !isDismissed(id, price);
  * @param {AbortSignal} signal
  */
 async function readOffers(count, signal) {
-  const params = new URLSearchParams([...strategy().terms, ...filtersOf(query())]);
+  const params = new URLSearchParams([...strategy().terms, ...rankingFilters(query())]);
   params.set("sort", query().get("sort") ?? "best");
   params.set("limit", `${Math.min(count + entries.dismissals.size, ROWS_MAX)}`);
   /** @type {{total: number, incomplete: number, undecided: number, without_area: number, meets_margin: number, offers: RankedOffer[]}} */

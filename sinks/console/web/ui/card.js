@@ -78,9 +78,20 @@ const isNew = ({ listing, days_on_market: days }) =>
   listing.StandardStatus === "Active" && days != null && days < NEW_DAYS;
 
 /** @param {Card} home */
+export const cutBadge = (home) =>
+  home.price_cut ? badge(`Price cut ${shortMoney(home.price_cut)}`, "warn") : nothing;
+
+/** @param {Card[]} homes Homes for which the warehouse has a price cut. */
+export function unrecordedCuts(homes) {
+  if (homes.every((home) => home.cuts)) return nothing;
+  const subject = homes.length > 1 ? "Some of these listings do" : "This listing does";
+  return html`<p class="note">${subject} not state the cut, so cards and searches omit it.</p>`;
+}
+
+/** @param {Card} home */
 export const badges = (home) => html`${status(home)}
   ${isNew(home) ? badge("New", "good") : nothing}
-  ${home.price_cut ? badge(`Price cut ${shortMoney(home.price_cut)}`, "warn") : nothing}`;
+  ${cutBadge(home)}`;
 
 /** @param {string} id */
 function toggleCompared(id) {

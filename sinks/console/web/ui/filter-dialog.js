@@ -23,6 +23,7 @@ const COUNTS = {
   min_cuts: "Number of price cuts, at least",
   sold_within_days: "Sold within (days)",
 };
+const NAMES = { source: "Source (MLS or ID prefix)", office: "Listing office" };
 const FACETS = {
   level: "Level",
   confidence: "Confidence",
@@ -62,6 +63,19 @@ function range([name, label], filters) {
 }
 
 /**
+ * A name may contain any separator, so each has its own box, and one more is empty.
+ * @param {[string, string]} field
+ * @param {URLSearchParams} filters
+ */
+function nameList([name, label], filters) {
+  const boxes = [...filters.getAll(name), ""].map(
+    (value, at) => html`<input name=${name} value=${value} placeholder=${at ? "Or another" : "Any"}
+      aria-label=${at ? `${label} ${at + 1}` : label}>`,
+  );
+  return html`<fieldset><legend>${label}</legend><div class="names">${boxes}</div></fieldset>`;
+}
+
+/**
  * Returns the changes for the fields that the user edited. An edited condition moves from the
  * search text to the filters, so that the two cannot contradict each other.
  * @param {FormData} fields
@@ -69,14 +83,21 @@ function range([name, label], filters) {
  * @param {Term[]} terms
  */
 function edits(fields, shown, terms) {
-  /** @param {unknown[]} values */
-  const key = (values) => `${values.map((value) => `${value}`.toLowerCase()).sort()}`;
+  /** @param {string} name */
+  const entered = (name) =>
+    fields
+      .getAll(name)
+      .map((value) => `${value}`.trim())
+      .filter(Boolean);
+  /** @param {string[]} values */
+  const key = (values) => `${values.map((value) => value.toLowerCase()).sort()}`;
   const names = [
     ...fields.keys(),
     ...Object.keys(FACETS),
     "min_price_cut",
     "back_on_market",
-  ].filter((name) => key(fields.getAll(name)) !== key(shown.getAll(name)));
+    "history",
+  ].filter((name) => key(entered(name)) !== key(shown.getAll(name)));
   /** @type {import("../core/navigation.js").Changes} */
   const changes = {};
   let kept = "";
@@ -90,7 +111,7 @@ function edits(fields, shown, terms) {
       changes.q = (kept + rest).replace(/^[ ,]+/, "");
     } else kept += part;
   }
-  for (const name of names) changes[name] = fields.getAll(name).map(String);
+  for (const name of names) changes[name] = entered(name);
   return changes;
 }
 
@@ -123,9 +144,10 @@ export function openFilters(facets, terms, update) {
 
   const cut = filters.get("min_price_cut");
   const ranges = Object.entries(RANGES);
+  const isRanked = Boolean(facets?.distressed);
   // A list of the comps service has only offers, none of which has been sold.
   const limits = Object.entries(COUNTS).filter(
-    ([name]) => name !== "sold_within_days" || !facets?.distressed,
+    ([name]) => name !== "sold_within_days" || !isRanked,
   );
   /** @param {[string, string]} count */
   const count = ([name, label]) =>
@@ -134,9 +156,10 @@ export function openFilters(facets, terms, update) {
     title: "Filters",
     action: "Show homes",
     body: html`<div class="ranges">${ranges.map((one) => range(one, filters))}
-        ${limits.map(count)}</div>
+        ${limits.map(count)}${Object.entries(NAMES).map((one) => nameList(one, filters))}</div>
       ${checkbox("min_price_cut", cut ?? "1", "Only homes with a price cut", Boolean(cut))}
       ${checkbox("back_on_market", "true", caption(["back_on_market", "true"]), filters.get("back_on_market") === "true")}
+      ${isRanked ? checkbox("history", "home", "Count the days, cuts and returns of the home’s earlier listings too", filters.get("history") === "home") : nothing}
       ${Object.entries(FACETS).map(facet)}`,
     submit(fields) {
       for (const [name, label] of ranges) {

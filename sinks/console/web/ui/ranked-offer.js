@@ -6,10 +6,10 @@ import { savedEdits, withEdits } from "../core/estimates.js";
 import { CAVEATS } from "../core/filters.js";
 import { capitalize, joined, money, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { listingPath, valuationPath } from "../core/navigation.js";
+import { listingPath, query, valuationPath } from "../core/navigation.js";
 import { breakEven, columnOf, neededDiscount, RENT_SOURCES } from "../core/offer.js";
 import { RATES, RENT_TABLE } from "../core/terms.js";
-import { actions, facts, locality, picture, price, title } from "./card.js";
+import { actions, cutBadge, facts, locality, picture, price, title } from "./card.js";
 import { badge } from "./layout.js";
 import { verdict } from "./offer-result.js";
 import { annotations, triageButtons } from "./triage.js";
@@ -45,15 +45,32 @@ function basis({ plan, figures }, asking) {
   return `${figures.price === asking ? "" : "likely to sell for more · "}resale ${money(figures.value)}${repairs}${gain}`;
 }
 
+/**
+ * Shows the listing's history as every other page does. The home's history follows under its own
+ * label, if it has more days, which lower the value, or if the filters examine it.
+ * @param {Card} home
+ * @param {RankedOffer["activity"]} total
+ */
+function historyBadges(home, total) {
+  const { days_on_market: days, cuts, back_on_market: isBack } = home;
+  const isExamined = query().get("history") === "home";
+  const totalDays = total.days_on_market ?? 0;
+  const more = joined([
+    totalDays > (days ?? 0) && `${plural(totalDays, "day")} with earlier listings`,
+    isExamined && total.cuts > cuts && plural(total.cuts, "price cut"),
+    isExamined && total.back_on_market && !isBack && "back on the market",
+  ]);
+  return html`${days == null ? nothing : badge(`${plural(days, "day")} listed`)}${cutBadge(home)}
+    ${cuts > (home.price_cut ? 1 : 0) ? badge(plural(cuts, "price cut")) : nothing}
+    ${isBack ? badge("Back on the market") : nothing}${more ? badge(`In all: ${more}`) : nothing}`;
+}
+
 /** @type {(row: Row, at: number, terms: URLSearchParams) => unknown} */
 export const offerCard = (
   { id, home, offer, activity, doubts, asking_price: asking },
   at,
   terms,
 ) => {
-  const { days_on_market: days, cuts, back_on_market: isBack } = activity;
-  // Other pages count only the current listing, so a longer total must say what it includes.
-  const earlier = (days ?? 0) > (home.days_on_market ?? Infinity) ? ", with earlier listings" : "";
   const edits = savedEdits(id);
   const isEdited = edits.size > 0;
   for (const [name, value] of terms) edits.set(name, value);
@@ -74,8 +91,7 @@ export const offerCard = (
     ${isEdited ? html`<p class="note">The ranking does not use your saved valuation of this home.</p>` : nothing}
     ${annotations(home)}
     <div class="heading"><div class="badges">${doubts.map((name) => badge(DOUBTS[name] ?? capitalize(name), "warn"))}
-        ${days == null ? nothing : badge(`${plural(days, "day")} listed${earlier}`)}
-        ${cuts ? badge(plural(cuts, "price cut")) : nothing}${isBack ? badge("Back on the market") : nothing}</div>
+        ${historyBadges(home, activity)}</div>
       ${triageButtons(home)}</div></article>`;
 };
 

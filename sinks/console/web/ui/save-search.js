@@ -33,19 +33,20 @@ export const saveLabel = () => (query().has("edit") ? "Update search" : "Save se
  * @param {FormData} fields
  * @param {SavedSearch} [old]
  * @param {URLSearchParams} [terms]
- * @param {boolean} [isRanked] Whether the list came from the comps service, which must then judge the
- *   history of each home for the emails too.
  */
-async function save(filters, fields, old, terms, isRanked) {
+async function save(filters, fields, old, terms) {
   const name = `${fields.get("name")}`.trim();
   if (!fields.has("events")) throw new Error("Choose at least one kind of update.");
+  // Only the comps service knows a home's earlier listings, and it judges the strategy.
+  const isOfHome = filters.get("history") === "home";
   const conditions = [...filters].filter(([filter]) =>
-    [...(isRanked ? ACTIVITY : []), ...TARGET_NAMES].includes(filter),
+    [...(isOfHome ? ACTIVITY : []), ...TARGET_NAMES].includes(filter),
   );
   const strategy = new URLSearchParams([...(terms ?? []), ...conditions]);
   const isValued = terms || fields.getAll("events").includes("opportunity");
   const names = [...filters.keys()].filter(
-    (filter) => !strategy.has(filter) && (isValued || !MINIMUMS.includes(filter)),
+    (filter) =>
+      filter !== "history" && !strategy.has(filter) && (isValued || !MINIMUMS.includes(filter)),
   );
   const body = JSON.stringify({
     ...Object.fromEntries(names.map((filter) => [filter, filters.getAll(filter)])),
@@ -104,8 +105,7 @@ export async function saveSearch(filters, { events, omitted, mapArea, terms }) {
   openDialog({
     title: saveLabel(),
     action: "Save",
-    submit: (fields) =>
-      save(filters, fields, old, terms, Boolean(terms) || events.includes("opportunity")),
+    submit: (fields) => save(filters, fields, old, terms),
     body: html`<div class="badges">${captions.map((text) => badge(text))}</div>
       ${omitted.length ? html`<p class="notice warn">Emails will not be filtered by: ${omitted.join(", ")}.</p>` : nothing}
       <label>Name <input name="name" required maxlength="60" pattern=".*[^ .].*"
