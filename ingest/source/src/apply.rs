@@ -13,7 +13,7 @@ use crate::convert::{Rule, alone};
 use crate::events::{Request, is_display_flag, unknown_operation};
 use crate::fragments::is_restricted;
 use crate::key::Key;
-use crate::mapping::{STATUS_FIELDS, SourceMapping};
+use crate::mapping::{STATED_RENT, STATUS_FIELDS, SourceMapping};
 use crate::object::{Object, Pointer, quoted, text};
 use crate::position::Position;
 
@@ -293,6 +293,12 @@ impl SourceMapping {
         if nearest_zip.is_some() {
             output.set(NEAREST_ZIP, true.to_string());
         }
+        if let Some(rule) = &self.stated_rent {
+            // It is converted like any other amount, and only dates can fail.
+            let amount = Field::LeaseAmount;
+            let json = rule.convert(amount, view.input(amount, rule).as_deref(), self.decimal);
+            json.into_iter().flatten().for_each(|json| output.set(STATED_RENT, json));
+        }
         for (field, json) in values {
             if field.kind() != Kind::Permission {
                 output.set(name_of(field), json);
@@ -455,7 +461,7 @@ impl SourceMapping {
 
     /// Returns the display permissions in the nested objects that supply fields.
     fn nested_permissions<'a>(&self, view: &View<'a>) -> BTreeSet<(Field, &'a str)> {
-        let parts = || self.rules.values().flat_map(|rule| &rule.parts);
+        let parts = || self.rules.values().chain(&self.stated_rent).flat_map(|rule| &rule.parts);
         let parents: BTreeSet<_> =
             parts().flat_map(|part| (1..part.0.len()).map(|end| &part.0[..end])).collect();
         let objects = parents.into_iter().filter_map(|path| Object::parse(view.at(path)?));

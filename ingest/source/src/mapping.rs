@@ -25,6 +25,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const SETTINGS: &str =
     "root|records|id_prefix|decimal|accept|encoding|envelope|deletes|upserts|required";
 const MISPLACED: &str = "move this line above the first table";
+/// The rent that tenants pay. Comps reads it from the body, so it is no field of the model.
+pub(crate) const STATED_RENT: &str = "TotalActualRent";
 pub(crate) const STATUS_FIELDS: [Field; 3] =
     [Field::StandardStatus, Field::Status, Field::MlsStatus];
 
@@ -77,6 +79,8 @@ pub struct SourceMapping {
     /// The key of the records in which `key` is blank.
     pub(crate) fallback_key: Option<Key>,
     pub(crate) rules: BTreeMap<Field, Rule>,
+    /// The rule for [`STATED_RENT`].
+    pub(crate) stated_rent: Option<Rule>,
     /// The fields that the model would wrongly read from the name of a mapped column.
     pub(crate) overruled: Vec<(Field, Pointer)>,
     /// The meaning of the columns that are, or only resemble, display flags.
@@ -180,7 +184,7 @@ impl SourceMapping {
         layout.id_column = if self.key.is_some() { IdColumn::Ignored } else { IdColumn::Optional };
         layout.records.clone_from(&self.records.0);
         // A mapping that points into the structure of a GeoJSON feature needs that structure.
-        let parts = self.rules.values().flat_map(|rule| &rule.parts);
+        let parts = self.rules.values().chain(&self.stated_rent).flat_map(|rule| &rule.parts);
         let mut pointers = parts.chain(self.key.iter().flat_map(|key| &key.parts));
         let is_nested = pointers.any(|pointer| is_feature_part(pointer.parents()))
             || is_feature_part(&self.root.0);
@@ -189,6 +193,14 @@ impl SourceMapping {
     }
 
     fn locate(&mut self, name: &str, location: Location) -> Result<()> {
+        if is_any(name, STATED_RENT) {
+            let Location::One(text) = location else { bail!("expected one column") };
+            self.stated_rent = Some(match text.as_str() {
+                "" => Rule { constant: Some(quoted("N/A")), ..Rule::default() },
+                _ => Rule { parts: vec![Pointer::parse(&text)?], ..Rule::default() },
+            });
+            return Ok(());
+        }
         let (texts, is_composite) = match location {
             Location::One(text) if text.is_empty() => {
                 let field = field(name)?;

@@ -22,6 +22,7 @@ use crate::convert::Rule;
 use crate::date_order::Evidence;
 use crate::dates::{DateFormat, NumericDate, is_date, to_iso};
 use crate::dating::dated;
+use crate::mapping::STATED_RENT;
 use crate::object::{Object, Pointer, text};
 use crate::period::is_misread;
 use crate::source::OnContradiction;
@@ -185,8 +186,9 @@ impl<R: Read> Records<R> {
         let Some(mapping) = &self.mapping else { return Vec::new() };
         let fields = mapping.rules.iter().map(|(field, rule)| (&rule.parts, field.name()));
         let key = mapping.key.iter().map(|key| (&key.parts, "ListingKey"));
+        let rent = mapping.stated_rent.iter().map(|rule| (&rule.parts, STATED_RENT));
         let mut columns = mapping.display_columns();
-        for (parts, field) in fields.chain(key) {
+        for (parts, field) in fields.chain(key).chain(rent) {
             // A pointer is looked up both below the root and at the top of the record.
             let names = parts.iter().flat_map(|part| [mapping.root.0.first(), part.0.first()]);
             columns.extend(names.flatten().map(|name| (name.clone(), field)));
@@ -322,7 +324,8 @@ impl<R: Read> Records<R> {
     fn check_columns(&mut self, sample: &[Bytes]) -> Result<()> {
         let Some(mapping) = &self.mapping else { return Ok(()) };
         let views: Vec<_> = sample.iter().filter_map(|json| view(json, &mapping.root)).collect();
-        let fields = mapping.rules.values().flat_map(|rule| &rule.parts);
+        let fields =
+            mapping.rules.values().chain(&mapping.stated_rent).flat_map(|rule| &rule.parts);
         let fields = fields.chain(mapping.flag_columns());
         let root = Some(&mapping.root).filter(|root| !root.0.is_empty());
         for pointer in mapping.key.iter().flat_map(|key| &key.parts).chain(fields).chain(root) {

@@ -19,6 +19,15 @@ fn a_record_keeps_its_fields_and_gains_the_standard_ones() {
 }
 
 #[test]
+fn the_rent_that_tenants_pay_gets_its_standard_name() {
+    let mapping = "decimal = 'comma'\nfields = { id = '/Ref', TotalActualRent = '/Miete' }";
+    let loaded = load(r#"{"Ref":7,"ListPrice":400000,"Miete":"3.100,50"}"#, Some(mapping));
+    let record = loaded.records[0].as_ref().unwrap();
+    assert!(record.contains(r#""TotalActualRent":3100.5"#), "{record}");
+    assert!(try_load("Ref,ListPrice\n7,400000\n", Some(mapping), Keys::Required).is_err());
+}
+
+#[test]
 fn standard_records_pass_byte_for_byte() {
     let json = r#"{ "ListingKey":"a", "Zip":98103, "CloseDate":"12/25/2024" }"#;
     let loaded = load(json, None);

@@ -171,15 +171,17 @@ describe("an empty installation", () => {
     await press(page, "Discard");
   });
 
-  it("reads a pool and a lot from any column, and keeps the IDs of stored homes", async () => {
-    const header = "ML#,Zip,Status,ListPrice,Address,Swim,Grounds\n";
-    await choose("yard.csv", `${header}y1,97218,Active,455000,3 Sample Way,Y,0.5\n`);
+  it("reads a pool, a lot and a rent from any column, and keeps the IDs of stored homes", async () => {
+    const header = "ML#,Zip,Status,ListPrice,Address,Swim,Grounds,Tenants\n";
+    await choose("yard.csv", `${header}y1,97218,Active,455000,3 Sample Way,Y,0.5,3100\n`);
     const row = (hasText) => page.locator(".mapping-fields tr", { hasText });
     await see(page, "The whole file has been checked");
     await pick("Column for Pool, yes or no", "Swim");
     await see(row("Pool, yes or no"), "100%");
     await pick("Column for Lot size", "Grounds");
     await see(row("Lot size"), "21780 sq ft");
+    await pick("Column for Rent that tenants pay now", "Tenants");
+    await see(row("Rent that tenants pay now"), "100%");
     await press(page, "Discard");
     await choose("again.csv", MANUAL.match(/```csv\n(.*?)```/s)[1]);
     await see(page, "The whole file has been checked");

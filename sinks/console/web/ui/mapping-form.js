@@ -46,6 +46,7 @@ const FACTS = [
   ["Days on the market", "DaysOnMarket"],
   ["Rent", "LeaseAmount"],
   ["Period of the rent", "LeaseAmountFrequency"],
+  ["Rent that tenants pay now", "TotalActualRent"],
   ["Property subtype", "PropertySubType"],
   ["Condition", "PropertyCondition"],
   ["Special conditions of sale", "SpecialListingConditions"],
@@ -80,6 +81,8 @@ const FACTS = [
   ["Parcels in the sale", "ParcelsSold"],
 ];
 const ALL_FIELDS = [...FIELDS, ...FACTS];
+/** Comps reads the rent of an occupied home from any of these, although they supply no field. */
+const RENT_COLUMNS = ["TotalActualRent", "GrossScheduledIncome", "GrossIncome"];
 /** A lot size is read from any of these, which differ in their units. */
 const LOT_FIELDS = ["LotSizeArea", "LotSizeSquareFeet", "LotSizeAcres"];
 const AREA_UNITS = ["square feet", "square meters"];
@@ -194,8 +197,9 @@ const fieldRow = (form, [label, short, standard = short]) => {
   // The column that a mapping computes has the standard name, and overrides any other.
   const { check } = form.upload;
   const names = standard === "LotSizeArea" && !(key in fields) ? LOT_FIELDS : [standard];
+  const own = RENT_COLUMNS.includes(standard) ? RENT_COLUMNS : [standard];
   const readers = check?.columns.filter(
-    (one) => one.fields.some((field) => names.includes(field)) || one.column === standard,
+    (one) => one.fields.some((field) => names.includes(field)) || own.includes(one.column),
   );
   // A column's example belongs to the first of the fields that it supplies.
   const read =
