@@ -28,6 +28,7 @@ mod row_format;
 mod serve;
 mod sink;
 mod stated_rent;
+mod unbuilt;
 mod value;
 mod verify;
 

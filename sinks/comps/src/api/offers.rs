@@ -11,25 +11,13 @@ use http::header;
 use platbook_api::Reader;
 use platbook_criteria::internal::Plan;
 use platbook_program::internal::csv;
-use serde::Serialize;
 use serde_json::Value;
 
 use super::forward::Query;
 use super::params::Params;
-use super::screening::{Counts, Offer, Screening};
+use super::screening::Screening;
 use super::{App, Result};
-use crate::valuation::{NOTICE, plain, present_fields};
-
-#[derive(Serialize)]
-struct OfferPage {
-    #[serde(flatten)]
-    counts: Counts,
-    offers: Vec<Offer>,
-    at: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cursor: Option<String>,
-    notice: &'static str,
-}
+use crate::valuation::{NOTICE, Offer, OfferPage, plain, present_fields};
 
 pub(super) async fn list(
     State(app): State<Arc<App>>,
@@ -49,9 +37,8 @@ pub(super) async fn list(
     let respond = move |_: &App| {
         let (counts, offers, cursor) = query.task.page(parts.outputs);
         if !is_csv {
-            return Ok(
-                Json(OfferPage { counts, offers, at, cursor, notice: NOTICE }).into_response()
-            );
+            return Ok(Json(OfferPage { counts, offers, at, cursor, notice: NOTICE.into() })
+                .into_response());
         }
         let media_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
         let cursor = cursor.map(|cursor| [("platbook-cursor", cursor)]);
@@ -76,7 +63,7 @@ fn table(plan: Plan, offers: &[Offer]) -> String {
     };
     let header = format!(
         "id,address,zip,asking_price,{figures},missing,unknown,estimated,doubts,days_on_market,\
-         cuts,back_on_market{more}"
+         cuts,back_on_market{more},market_value,gap_to_value"
     );
     let line = |one: &Offer| {
         // The offer's `doubts` include those of its outcome, and must replace them.
@@ -84,6 +71,8 @@ fn table(plan: Plan, offers: &[Offer]) -> String {
         fields.extend(present_fields(one));
         fields.extend(present_fields(one.activity));
         fields.extend(present_fields(one.offer.figures));
+        fields.insert("market_value".into(), one.market_value.map(|it| it.price).into());
+        fields.insert("gap_to_value".into(), one.market_value.and_then(|it| it.discount).into());
         let cell = |name: &str| match fields.get(name.split_once("_per_").map_or(name, |it| it.0)) {
             Some(Value::String(text)) => csv::text(text),
             Some(Value::Array(names)) => names.iter().map(plain).collect::<Vec<_>>().join(" "),

@@ -11,11 +11,11 @@ use platbook_valuation::MarketId;
 
 use super::forward::{Query, Task};
 use super::params::Params;
-use super::ranking::{BriefPage, Format, Ranking};
+use super::ranking::{Format, Ranking};
 use super::selection::Selection;
 use super::subject::OwnedSubject;
 use super::{App, Result};
-use crate::valuation::{NOTICE, OpportunityPage, Valuation};
+use crate::valuation::{BriefPage, NOTICE, OpportunityPage, Valuation};
 
 /// Values listings, and returns those that still match the selection.
 pub(super) struct Explanation(Selection);

@@ -14,14 +14,14 @@ use super::forward::Task;
 use super::order::{Order, Standing};
 use super::params::Params;
 use super::selection::Selection;
-use super::worth::{Appraiser, Worth};
+use super::worth::Appraiser;
 use super::{App, Result, not_ready, unreadable};
 use crate::engine::{Board, Rank, Ranked};
 use crate::origin;
 use crate::price_age::is_stale;
 use crate::profile::{self, Locality};
 use crate::relisting::Unsold;
-use crate::valuation::round;
+use crate::valuation::{Brief, BriefPage, Worth, round};
 
 const LIMIT: usize = 20;
 const LIMIT_MAX: usize = 100;
@@ -50,33 +50,11 @@ pub(super) struct Ranking {
     with_value: bool,
 }
 
-/// What is known about an opportunity without reading its listing.
-#[derive(Deserialize, Serialize)]
-pub(super) struct Brief {
-    pub(super) id: String,
-    /// The latitude and longitude, unless the address is withheld.
-    at: Option<[f64; 2]>,
-    price: u64,
-    discount: f64,
-    area: Option<u64>,
-    flagged_at: u64,
-    #[serde(flatten)]
-    worth: Option<Worth>,
-}
-
 /// The matches in some markets: their number, and one more than a page of them.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Part {
     total: usize,
     best: Vec<(Rank, Brief)>,
-}
-
-#[derive(Serialize)]
-pub(super) struct BriefPage {
-    pub(super) total: usize,
-    pub(super) briefs: Vec<Brief>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) cursor: Option<String>,
 }
 
 impl Task for Ranking {

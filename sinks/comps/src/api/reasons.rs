@@ -8,8 +8,8 @@ use super::params::View;
 use super::subject::Subject;
 use crate::engine::Fitted;
 use crate::price_age::is_stale;
-use crate::row;
 use crate::valuation::{Reason, Valuation, money, present_fields};
+use crate::{row, unbuilt};
 
 /// A valuation date that lies further back deserves a warning.
 const CURRENT_DAYS: i32 = 180;
@@ -61,6 +61,7 @@ pub(super) fn of(
         ),
         ("unpriced", unpriced(valuation, estimate)),
         ("unknown_condition", unknown_condition(subject, view)),
+        ("unbuilt", unfinished(subject, view, today)),
         ("edited", valuation.overrides.as_ref().map(|_| "This estimate was edited".into())),
     ];
     let reason = |(kind, text): (&str, Option<String>)| {
@@ -69,6 +70,11 @@ pub(super) fn of(
     let (before, after) =
         (before.into_iter().filter_map(reason), after.into_iter().filter_map(reason));
     before.chain(caveats(valuation, subject, view)).chain(after).collect()
+}
+
+fn unfinished(subject: &Subject<'_>, view: &View, today: i32) -> Option<String> {
+    let evidence = unbuilt::evidence(&visible(subject, view)?, unbuilt::year(today))?;
+    Some(format!("May not be built yet, so the price may exclude options: {evidence}"))
 }
 
 /// Names the values of `PropertyCondition` that the estimate ignores.

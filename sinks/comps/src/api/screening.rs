@@ -23,7 +23,7 @@ use crate::engine::{Markets, Rank, Tenure};
 use crate::flag::estimate_doubts;
 use crate::relisting::Spell;
 use crate::row::Row;
-use crate::valuation::plain;
+use crate::valuation::{Counts, Offer, plain};
 use crate::value::{Asking, Stage};
 use crate::{origin, profile};
 
@@ -41,32 +41,6 @@ pub(super) struct Screening {
     goal: Option<Goal>,
     after: Rank,
     limit: usize,
-}
-
-#[derive(Deserialize, Serialize)]
-pub(super) struct Offer {
-    id: String,
-    address: Option<String>,
-    zip: Option<String>,
-    asking_price: u64,
-    pub(super) activity: Activity,
-    /// The caveats, and other reasons not to take the figures at face value.
-    doubts: Vec<String>,
-    pub(super) offer: Outcome,
-}
-
-#[derive(Default, Deserialize, Serialize)]
-pub(super) struct Counts {
-    total: usize,
-    /// The part of `total` that lacks a cost or has no figures.
-    incomplete: usize,
-    /// The homes that are left out because it is unknown whether they meet a target.
-    undecided: usize,
-    /// The incomplete and undecided homes that have no value or rent for lack of a living area.
-    without_area: usize,
-    /// The part of `total` whose resale leaves the wanted profit.
-    #[serde(default)]
-    meets_margin: usize,
 }
 
 /// The matches in some markets, with one more than a page of them.
@@ -176,10 +150,9 @@ impl Screening {
         let needs_rent = may_value && self.plan() == Plan::Rental;
         let rent = if needs_rent { leases.estimate(home)?.map(|it| it.0) } else { None };
         let is_resale = self.plan() == Plan::Resale;
-        let values =
-            estimates.filter(|_| is_resale).map(|found| market.values(home, &found, Some(asking)));
-        let likely = values
-            .and(estimates)
+        let values = estimates.map(|found| market.values(home, &found, Some(asking)));
+        let likely = estimates
+            .filter(|_| is_resale)
             .and_then(|it| market.likely_close(home, asking, it.as_is.estimate));
         let known = Known {
             asking_price: Some(asking.price),
@@ -215,6 +188,7 @@ impl Screening {
             ("no_area", home.area == 0 && outcome.figures.is_none()),
         ];
         let mut candidate = self.candidate(row, activity, outcome, fit, &suspicions);
+        candidate.offer.market_value = values.map(|it| it.as_is);
         // This applies to a whole market, so it would only erase the order of the other doubts.
         if is_resale && source == Some(Basis::Asking) {
             candidate.offer.doubts.push("asking_prices_only".into());
@@ -256,6 +230,7 @@ impl Screening {
             address: (row.is_locatable || self.selection.view.is_full).then_some(row.address),
             zip: zip_text(row.zip),
             asking_price: row.sale.price.into(),
+            market_value: None,
             offer: outcome,
         };
         let rank = standing.rank();

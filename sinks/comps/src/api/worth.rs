@@ -6,27 +6,17 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use platbook_valuation::MarketId;
-use serde::{Deserialize, Serialize};
 
 use super::App;
 use super::selection::Selection;
 use crate::engine::{Markets, Ranked, Tenure};
 use crate::relisting::Spell;
 use crate::row::block_of;
+use crate::valuation::Worth;
 use crate::value::{Asking, Stage};
 
 /// A value needs its market in memory, so one request must not load those of a whole country.
 const MARKETS_MAX: usize = 16;
-
-/// What an opportunity is worth. The prices are those of its valuation.
-#[derive(Deserialize, Serialize)]
-pub(super) struct Worth {
-    value: u64,
-    /// Present if the home is flagged against this value.
-    after_repair: Option<u64>,
-    /// Whether the home has suspect words, or a caveat that the caller is not looking for.
-    doubtful: bool,
-}
 
 pub(super) struct Appraiser<'a> {
     app: &'a App,

@@ -1,6 +1,7 @@
 //! The commands that call a running service.
 
 pub(crate) mod estimate;
+mod gap;
 pub(crate) mod opportunities;
 mod report;
 pub(crate) mod verify;

@@ -7,14 +7,17 @@ use platbook_program::{output, table};
 use platbook_valuation::{Basis, Caveat};
 use serde::{Deserialize, Serialize};
 
-use super::{DisplayArgs, Format, ServiceArgs, id_width, parameter, query};
-use crate::valuation::{OpportunityPage, Valuation, money, percent, plain};
+use super::{DisplayArgs, Format, ServiceArgs, gap, id_width, parameter, query};
+use crate::valuation::{MarketValue, OpportunityPage, Valuation, money, percent, plain};
 
 const PAGE_SIZE: usize = 100;
 const SHOWN_BY_DEFAULT: usize = 20;
 /// A fractional share is never an opportunity.
 const CAVEATS: [&str; 7] =
     ["needs_work", "as_is", "teardown", "distressed", "restricted", "land_lease", "any"];
+
+/// The reasons besides caveats that the table prints.
+const WARNINGS: [&str; 4] = ["stale_price", "suspect_words", "unbuilt", "unknown_condition"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct OpportunitiesArgs {
@@ -169,13 +172,14 @@ fn print(page: &OpportunityPage, is_after_repair: bool) -> Result<()> {
     let OpportunityPage { total, opportunities, notice, .. } = page;
     let columns = [
         table::text("ID", id_width(opportunities.iter().filter_map(|one| one.id.as_ref()))),
+        table::number("GAP", 9),
         table::number("ASKING", 11),
+        table::number("VALUE", 11),
         table::number(if is_after_repair { "REPAIRED" } else { "ESTIMATE" }, 11),
         table::text("AS OF", 10),
         table::number("BELOW", 5),
         table::text("FLAG", 8),
         table::text("CONF", 6),
-        table::number("VALUE", 11),
         table::number("PRICE CUT", 10),
         table::number("DAYS", 4),
         table::text("ADDRESS", 80),
@@ -194,13 +198,14 @@ fn print(page: &OpportunityPage, is_after_repair: bool) -> Result<()> {
         let value = repaired.map_or(one.value, |it| it.value);
         let cells = [
             plain(&one.id),
+            plain(gap::describe(value)),
             plain(one.asking_price.map(money)),
+            plain(value.map(|value| money(value.price))),
             plain(estimate.map(money)),
             plain(&details.as_of),
             plain(discount.map(percent)),
             plain(level),
             plain(confidence),
-            plain(value.map(|value| money(value.price))),
             plain(one.price_cut.map(money)),
             plain(one.days_on_market),
             format!("{basis}{}", one.address()),
@@ -209,27 +214,36 @@ fn print(page: &OpportunityPage, is_after_repair: bool) -> Result<()> {
         print_notes(one, is_after_repair)?;
     }
     let shown = opportunities.len();
-    output::line(&format!("\n{shown} of {total}. Details: platbook comps estimate ID\n{notice}"))
+    let value = if is_after_repair { "value after repair" } else { "market value" };
+    output::line(&format!(
+        "\n{shown} of {total}. Details: platbook comps estimate ID\n\
+         GAP is to the {value} (VALUE). BELOW and FLAG rest on comparables alone.\n{notice}"
+    ))
 }
 
 /// Prints what can explain the price, below its row.
 fn print_notes(valuation: &Valuation, is_after_repair: bool) -> Result<()> {
-    let is_shown = |kind: &str| {
-        ["stale_price", "suspect_words"].contains(&kind) || Caveat::parse(kind).is_some()
-    };
+    let is_shown = |kind: &str| WARNINGS.contains(&kind) || Caveat::parse(kind).is_some();
     for reason in valuation.reasons.iter().filter(|reason| is_shown(&reason.kind)) {
         output::line(&format!("    {}", reason.text))?;
     }
-    if is_after_repair {
-        return output::line(&format!(
-            "    As it stands: {}",
-            plain(valuation.estimate.map(money))
-        ));
+    // A service of an earlier release sends only estimates.
+    let worth = |value: Option<MarketValue>, estimate| value.map(|it| it.price).or(estimate);
+    let as_is = worth(valuation.value, valuation.estimate).filter(|_| is_after_repair);
+    let repaired = valuation.after_repair.as_ref().filter(|_| !is_after_repair);
+    if !is_after_repair && gap::is_fully_priced(valuation.value) {
+        output::line("    Fully priced: its comparables flag it, but it has no gap")?;
     }
-    let Some(value) = &valuation.after_repair else { return Ok(()) };
-    let flag = value.discount.zip(value.level);
-    let flag = flag.map(|(by, level)| format!("; asks {} less ({})", percent(by), plain(level)));
-    output::line(&format!("    After repair: {}{}", money(value.estimate), plain(flag)))
+    for (label, amount) in [
+        ("As it stands", as_is),
+        ("After repair", repaired.and_then(|it| worth(it.value, Some(it.estimate)))),
+        ("If renovated", worth(valuation.renovated, None)),
+    ] {
+        if let Some(amount) = amount {
+            output::line(&format!("    {label}: {}", money(amount)))?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

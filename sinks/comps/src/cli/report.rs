@@ -5,9 +5,10 @@ use platbook_program::{output, table};
 use platbook_valuation::{Basis, Relation};
 use serde_json::{Map, Value};
 
-use super::id_width;
+use super::{gap, id_width};
 use crate::valuation::{
-    AppliedOverrides, Grid, GridRow, HomeFacts, Valuation, money, percent, plain, present_fields,
+    AppliedOverrides, Grid, GridRow, HomeFacts, Kind, Valuation, money, percent, plain,
+    present_fields,
 };
 
 const LINE_CHARS: usize = 100;
@@ -80,6 +81,10 @@ fn summary(valuation: &Valuation) -> Vec<(&'static str, Vec<String>)> {
         let text = format!("{} {}", money(price), range(p10, p90));
         lines.push(("After repair", vec![text]));
     }
+    if let Some(value) = valuation.renovated {
+        let text = format!("{} {}", money(value.price), range(value.p10, value.p90));
+        lines.push(("If renovated", vec![text]));
+    }
     if let Some(rent) = &valuation.rent {
         let mut parts = vec![format!("{}/mo {}", money(rent.estimate), range(rent.p10, rent.p90))];
         parts.push(format!("{} confidence", plain(rent.confidence)));
@@ -87,26 +92,39 @@ fn summary(valuation: &Valuation) -> Vec<(&'static str, Vec<String>)> {
         parts.push(format!("as of {}", plain(&rent.as_of)));
         lines.push(("Rent", parts));
     }
-    lines.extend(valuation.asking_price.map(|price| ("Asking", vec![money(price)])));
+    if let Some(price) = valuation.asking_price {
+        // A sold or withdrawn home has no activity, and its value starts from another price.
+        let gap = gap::describe(valuation.activity.and(valuation.value));
+        let gap = gap.map(|gap| format!("{} market value", gap.trim_end_matches(" value")));
+        lines.push(("Asking", [money(price)].into_iter().chain(gap).collect()));
+    }
     if let Some(close) = &valuation.likely_close {
         let price = format!("{} {}", money(close.price), range(close.p10, close.p90));
         let evidence = format!("{} of asking in {} sales", percent(close.ratio), close.sales);
         lines.push(("Likely close", vec![price, evidence]));
     }
-    let repaired = valuation.after_repair.as_ref().and_then(|value| value.level);
-    let flag = [
-        valuation.kind.map(plain),
-        valuation.details.as_ref().and_then(|details| details.level).map(plain),
-        repaired.map(|level| format!("{} after repair", plain(level))),
-        valuation.flagged_at_text().map(|time| format!("since {time}")),
-    ];
-    lines.push(("Flag", flag.into_iter().flatten().collect()));
+    lines.push(("Flag", flag(valuation)));
     // Two of the reasons have their own lines.
     let reasons = valuation.reasons.iter();
     let reasons = reasons.filter(|one| !["after_repair", "edited"].contains(&one.kind.as_str()));
     lines.extend(reasons.map(|reason| ("Reasons", vec![reason.text.clone()])));
     lines.extend(valuation.overrides.as_ref().map(|applied| ("Edited", edits(applied))));
     lines
+}
+
+fn flag(valuation: &Valuation) -> Vec<String> {
+    let kind = valuation.kind.map(|kind| match kind {
+        Kind::Bargain if gap::is_fully_priced(valuation.value) => "fully priced".to_string(),
+        kind => plain(kind),
+    });
+    let repaired = valuation.after_repair.as_ref().and_then(|value| value.level);
+    let parts = [
+        kind,
+        valuation.details.as_ref().and_then(|details| details.level).map(plain),
+        repaired.map(|level| format!("{} after repair", plain(level))),
+        valuation.flagged_at_text().map(|time| format!("since {time}")),
+    ];
+    parts.into_iter().flatten().collect()
 }
 
 fn edits(applied: &AppliedOverrides) -> Vec<String> {

@@ -14,6 +14,7 @@ use super::memo::{Caller, Memo};
 use crate::closings::{Pace, Ratios};
 use crate::flag::{Flags, Intervals};
 use crate::row::{Key, Prices, Row};
+use crate::unbuilt;
 use crate::valuation::LikelyClose;
 use crate::value::{Asking, Values};
 
@@ -114,7 +115,11 @@ impl Fitted {
         asking: Option<Asking>,
     ) -> Values {
         let ratios = asking.and_then(|asking| self.ratios(home, asking));
-        Values::of(home, intervals, asking, &self.fit.pricing, ratios)
+        let values = Values::of(home, intervals, asking, &self.fit.pricing, ratios);
+        // Nobody renovates a new home, however cheap it is.
+        let is_new = |built| unbuilt::is_new(built, unbuilt::year(self.today));
+        let renovated = values.renovated.filter(|_| !home.facts().year_built.is_some_and(is_new));
+        Values { renovated, ..values }
     }
 
     /// Returns whether a sale on `day` is a fair test of the model, unlike a load of past sales.

@@ -3,10 +3,13 @@
 //! They are apart from the service, so that the console does not link its database.
 
 #[expect(missing_docs, reason = "the OpenAPI document of comps describes the fields")]
+mod ranking;
+#[expect(missing_docs, reason = "the OpenAPI document of comps describes the fields")]
 mod valuation;
 
 /// What Platbook's own services need. It is not part of the public API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::ranking::*;
     pub use crate::valuation::*;
 }

@@ -119,7 +119,10 @@ async fn check_reasons(store: &Store, service: &Service, homes: &[Value; 9]) {
     assert!(repaired["estimate"].as_u64() > found["estimate"].as_u64());
     for words in ["estimate ruin -o table", "opportunities -o table", "opportunities -o csv"] {
         let text = run(store.dir.path(), &format!("{words} --comps http://{}", service.address));
-        assert!(text.as_ref().unwrap().contains("Sold as is: “Sold AS-IS”"), "{text:?}");
+        let text = text.unwrap();
+        assert!(text.contains("Sold as is: “Sold AS-IS”"), "{text}");
+        assert!(words.ends_with("csv") || text.contains("After repair"), "{text}");
+        assert!(words != "opportunities -o table" || text.contains("% below"), "{text}");
     }
     assert_eq!(service.estimate(fresh, "view=full").await["caveats"], json!([]));
     for (view, is_quoted) in [("view=public", false), ("view=full", true)] {

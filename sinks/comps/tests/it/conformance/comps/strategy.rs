@@ -66,7 +66,8 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
 /// The neighbours pay 1% of their prices in tax.
 async fn check_stated_figures(store: &Store, service: &Service, fresh: &Value) {
     let fields = json!({"ListingKey": "let", "ParcelNumber": "8", "BedroomsTotal": 9,
-        "TotalActualRent": 4_100, "TaxAnnualAmount": 300, "PropertyCondition": "Grade 7"});
+        "TotalActualRent": 4_100, "TaxAnnualAmount": 300,
+        "PropertyCondition": ["Grade 7", "To Be Built"]});
     let home = with(fresh, fields);
     store.write(std::slice::from_ref(&home)).await;
     service.settle().await;
@@ -78,6 +79,12 @@ async fn check_stated_figures(store: &Store, service: &Service, fresh: &Value) {
     );
     assert_eq!(ranked["offer"]["figures"]["rent"], 12 * 4_100);
     assert!(valued["reasons"].to_string().contains("condition is unknown: “Grade 7”"), "{valued}");
+    assert!(valued["reasons"].to_string().contains("May not be built yet"), "{valued}");
+    let this_year = 1970 + now_ms() / 31_556_952_000;
+    for (built, is_renovated) in [(1990, true), (this_year, false)] {
+        let valued = service.estimate(fresh, &format!("set_year_built={built}")).await;
+        assert_eq!(valued["renovated"].is_object(), is_renovated, "{valued}");
+    }
     let table = format!("{RENTAL}&set_beds=2&rent_table=98074---2500");
     assert_eq!(service.estimate(fresh, &table).await["offer"]["figures"]["rent"], 12 * 2_500);
 
@@ -100,6 +107,7 @@ async fn check_agreement(service: &Service) {
         for ranked in page["offers"].as_array().unwrap() {
             let valued = service.estimate(ranked, &query).await;
             assert_eq!(valued["offer"], ranked["offer"], "{}", id(ranked));
+            assert_eq!(valued["value"], ranked["market_value"], "{}", id(ranked));
             assert_eq!(valued["activity"], ranked["activity"], "{}", id(ranked));
         }
     }
