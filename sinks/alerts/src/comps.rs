@@ -27,6 +27,10 @@ pub(crate) const RETRY_DELAY_MS: u64 = 10_000;
 /// After a slow answer, emails do without optional estimates for this long.
 const SLOW_MS: u64 = 30_000;
 
+/// The reasons besides caveats that warn. An earlier release reports leased land only as a reason.
+const WARNINGS: [&str; 5] =
+    ["land_lease", "suspect", "suspect_words", "unbuilt", "unknown_condition"];
+
 const MISS_LIFETIME: Duration = Duration::from_secs(300);
 const MISSES_MAX: usize = 100_000;
 
@@ -120,9 +124,8 @@ impl Valuation {
 
     /// Returns by how many whole percent the asking price is below the market value.
     pub(crate) fn gap(&self) -> Option<i64> {
-        let value = self.as_is.value.filter(|value| value.price > 0)?;
-        let share = || Some(1.0 - self.asking_price? as f64 / value.price as f64);
-        Some((100.0 * value.discount.or_else(share)?).round() as i64)
+        // A share of a home has a value, but no discount from it.
+        Some((100.0 * self.as_is.value?.discount?).round() as i64)
     }
 
     pub(crate) fn has_caveats_for(&self, saved: &SavedSearch) -> bool {
@@ -131,8 +134,8 @@ impl Valuation {
 
     /// Returns the sentences that warn about the home.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
-        // The previous release of the comps service reports leased land without `caveats`.
-        let warns = |kind: &String| self.caveats.contains(kind) || kind == "land_lease";
+        let warns =
+            |kind: &String| self.caveats.contains(kind) || WARNINGS.contains(&kind.as_str());
         self.reasons.iter().filter(move |one| warns(&one.kind)).map(|one| one.text.as_str())
     }
 }
@@ -201,6 +204,8 @@ pub(crate) struct Comps {
     clock: Clock,
     retry_at: AtomicU64,
     slow_until: AtomicU64,
+    /// Separate, because an email may need a slow market for a gap that no strategy needs.
+    gaps_slow_until: AtomicU64,
     pub(crate) errors: Counter,
 }
 
@@ -212,6 +217,7 @@ impl Comps {
             clock,
             retry_at: AtomicU64::new(0),
             slow_until: AtomicU64::new(0),
+            gaps_slow_until: AtomicU64::new(0),
             errors: Counter::default(),
         }
     }
@@ -265,13 +271,39 @@ impl Comps {
         deadline: Instant,
         estimate: impl Future<Output = T>,
     ) -> Option<T> {
-        if self.clock.wall().0 < self.slow_until.load(Ordering::Relaxed) {
+        self.unless_slow(
+            &self.slow_until,
+            "opportunities may get separate emails",
+            deadline,
+            estimate,
+        )
+        .await
+    }
+
+    /// The same for the estimates that only add a gap to an email.
+    pub(crate) async fn gap_if_prompt<T>(
+        &self,
+        deadline: Instant,
+        estimate: impl Future<Output = T>,
+    ) -> Option<T> {
+        self.unless_slow(&self.gaps_slow_until, "emails may lack market values", deadline, estimate)
+            .await
+    }
+
+    async fn unless_slow<T>(
+        &self,
+        slow_until: &AtomicU64,
+        consequence: &str,
+        deadline: Instant,
+        estimate: impl Future<Output = T>,
+    ) -> Option<T> {
+        if self.clock.wall().0 < slow_until.load(Ordering::Relaxed) {
             return None;
         }
         let result = timeout_at(deadline, estimate).await;
         if result.is_err() {
-            tracing::warn!("the comps service is slow; opportunities may get separate emails");
-            self.slow_until.store(self.clock.wall().0 + SLOW_MS, Ordering::Relaxed);
+            tracing::warn!("the comps service is slow; {consequence}");
+            slow_until.store(self.clock.wall().0 + SLOW_MS, Ordering::Relaxed);
         }
         result.ok()
     }

@@ -1,4 +1,4 @@
-//! Holds instant alerts while a file is being loaded, so that each search gets one email about it.
+//! Holds all alerts while a file is being loaded, so that each search gets one email about it.
 //!
 //! The loader renews a short lease, so the emails resume if it dies. When the lease ends, the last
 //! changes are still on their way through the service and through comps. The hold therefore lasts

@@ -6,9 +6,13 @@
 use platbook_criteria::internal::{CostDoubt, Figures, Fit, Inputs, Outcome, RentSource, Term};
 use platbook_listing::{Price, PriceKind};
 
+use crate::app::App;
 use crate::comps::Valuation;
+use crate::database::Result;
+use crate::users::entry::EntryKind;
+use crate::users::roster;
 use crate::users::saved::SavedSearch;
-use crate::users::strategy::Conditions;
+use crate::users::strategy::{Conditions, needs_firm_rents};
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Verdict {
@@ -19,9 +23,20 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-pub(crate) fn judge(saved: &SavedSearch, valuation: &Valuation) -> Verdict {
+pub(crate) fn uses_firm_rents(saved: &SavedSearch) -> bool {
+    saved.refinements.strategy.as_deref().is_some_and(needs_firm_rents)
+}
+
+/// Reads the firm's table of rents, which is empty if it has none.
+pub(crate) async fn firm_rents(app: &App) -> Result<String> {
+    let entry = app.database.entries(roster::HOLDER.to_string(), EntryKind::Roster).await?.pop();
+    Ok(entry.map(|entry| roster::rent_table(&entry.text)).unwrap_or_default())
+}
+
+pub(crate) fn judge(saved: &SavedSearch, valuation: &Valuation, firm_rents: &str) -> Verdict {
     let Some(query) = &saved.refinements.strategy else { return Verdict::Meets(None) };
-    let (Ok(conditions), Some(inputs)) = (Conditions::parse(query), &valuation.inputs) else {
+    let (Ok(conditions), Some(inputs)) = (Conditions::parse(query, firm_rents), &valuation.inputs)
+    else {
         return Verdict::Unknown;
     };
     // Only a home that can be bought has an activity.
@@ -97,7 +112,8 @@ fn describe(outcome: &Outcome) -> Vec<String> {
             let gain = rental.cash_on_cash.map(|it| format!(" ({:.1}% cash-on-cash)", 100.0 * it));
             let rent = match rental.rent_source {
                 RentSource::Stated => "the listing's rent",
-                RentSource::Own | RentSource::Table => "your rent",
+                RentSource::Own => "your rent",
+                RentSource::Table => "the table's rent",
                 RentSource::Size | RentSource::Estimate => "an estimated rent",
             };
             format!(
@@ -142,7 +158,7 @@ mod tests {
                 "needs_repair": false, "land_lease": false},
         });
         valuation[field] = value;
-        judge(&search(more).unwrap(), &serde_json::from_value(valuation).unwrap())
+        judge(&search(more).unwrap(), &serde_json::from_value(valuation).unwrap(), "")
     }
 
     #[test]
@@ -173,9 +189,28 @@ mod tests {
                     "fee": {"stated": fee}, "needs_repair": false, "land_lease": false},
                 "basis": basis,
             });
-            let text = format!("{:?}", judge(&saved, &serde_json::from_value(valuation).unwrap()));
+            let text =
+                format!("{:?}", judge(&saved, &serde_json::from_value(valuation).unwrap(), ""));
             let found = ["Your profit", "asking prices", "HOA fee"].map(|it| text.contains(it));
             assert_eq!(found, [true, warns, warns], "{text}");
+        }
+    }
+
+    #[test]
+    fn a_rental_uses_the_firms_rents_unless_it_has_its_own() {
+        let valuation = json!({
+            "distressed": false, "notice": "", "activity": {"cuts": 0, "back_on_market": false},
+            "inputs": {"price": 400_000, "zip": 98103, "beds": 0, "tax": {"stated": 1_200},
+                "fee": {"stated": 0}, "needs_repair": false, "land_lease": false},
+        });
+        let valuation = serde_json::from_value(valuation).unwrap();
+        let firm = roster::rent_table(r#"{"members":{},"rent_table":"98103-1000"}"#);
+        for (own, rent) in [("", "$12,000"), ("&rent_table=98103-2000", "$24,000")] {
+            let mut saved = search("").unwrap();
+            let terms = format!("plan=rental&vacancy=0&upkeep=0&insurance=0{own}");
+            saved.refinements.strategy = Some(terms);
+            let text = format!("{:?}", judge(&saved, &valuation, &firm));
+            assert!(text.contains(&format!("rent of {rent} a year")), "{text}");
         }
     }
 

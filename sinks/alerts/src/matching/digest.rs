@@ -16,6 +16,7 @@ use crate::app::App;
 use crate::database::Result;
 use crate::database::digests::Period;
 use crate::database::notifications::{DueSearch, Match, PENDING_MAX};
+use crate::hold;
 use crate::matching::evaluate;
 use crate::model::history::{History, Stamped};
 use crate::model::index::{Bucket, Probe, Ranges, index_entries};
@@ -49,6 +50,8 @@ pub(crate) async fn run(app: Arc<App>) -> Result<()> {
 
 /// Renders digests up to one horizon. Returns whether more may be due.
 async fn send_due(app: &App) -> Result<bool> {
+    // Otherwise a digest would report half of an upload, and leave the rest to the next one.
+    hold::wait(app).await?;
     let started = Instant::now();
     let now = app.clock.wall().0;
     let mut known = None;

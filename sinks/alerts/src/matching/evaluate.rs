@@ -24,7 +24,7 @@ use crate::matching::scan::{Scan, Subject};
 use crate::model::history::{Event, News};
 use crate::model::notification::{Comparison, Versions};
 use crate::model::profile::Profile;
-use crate::strategy::{Verdict, judge};
+use crate::strategy::{Verdict, firm_rents, judge, uses_firm_rents};
 use crate::users::keywords::Text;
 use crate::users::saved::SavedSearch;
 
@@ -174,6 +174,12 @@ pub(crate) async fn drop_outside_strategies(app: &App, matches: &mut Vec<Match>)
     let mut ids: Vec<String> = concerned.map(|one| one.listing.clone()).collect();
     ids.sort_unstable();
     ids.dedup();
+    let mut rents = String::new();
+    if matches.iter().filter_map(with_strategy).any(uses_firm_rents) {
+        // The email checks the strategy again.
+        let Ok(table) = firm_rents(app).await else { return };
+        rents = table;
+    }
     let deadline = Instant::now() + TIMEOUT;
     let mut valuations = HashMap::new();
     for ids in ids.chunks(CONCURRENT_ESTIMATES) {
@@ -183,6 +189,6 @@ pub(crate) async fn drop_outside_strategies(app: &App, matches: &mut Vec<Match>)
     }
     matches.retain(|one| {
         let known = with_strategy(one).zip(valuations.get(&one.listing));
-        known.is_none_or(|(saved, valuation)| judge(saved, valuation) != Verdict::Fails)
+        known.is_none_or(|(saved, valuation)| judge(saved, valuation, &rents) != Verdict::Fails)
     });
 }

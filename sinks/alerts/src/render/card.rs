@@ -19,7 +19,7 @@ const BARGAIN_PERCENT_MIN: i64 = 2;
 #[derive(Debug, Serialize)]
 pub(crate) struct Card {
     pub(crate) id: String,
-    /// The distance of an opportunity's price from its market value, in words and in percent below.
+    /// The distance of the price from the market value, in words and in percent below.
     pub(crate) gap: Option<String>,
     pub(crate) percent_below: Option<i64>,
     /// Whether the price is below the market value. Nothing else is called an opportunity.
@@ -27,6 +27,9 @@ pub(crate) struct Card {
     pub(crate) headline: String,
     pub(crate) price: String,
     price_before: Option<String>,
+    /// The asking price of a home that can be bought, unless it is in doubt.
+    #[serde(skip)]
+    offered_at: Option<u64>,
     facts: String,
     pub(crate) address: String,
     /// The line that names the listing brokerage.
@@ -72,6 +75,9 @@ impl Card {
             },
             price: price(listing),
             price_before: price_before(event, listing),
+            offered_at: listing
+                .list_price()
+                .filter(|_| listing.is_offer() && listing.market() == Market::Sale),
             facts: facts(listing),
             address: identify(id, listing),
             attribution: attribution::describe(listing, body),
@@ -87,8 +93,32 @@ impl Card {
         Card { figures, ..self }
     }
 
+    pub(crate) fn lacks_gap(&self) -> bool {
+        self.offered_at.is_some() && self.valuation.is_none()
+    }
+
+    /// Adds the gap, the value and the warnings, but not the evidence that an opportunity has.
+    pub(crate) fn add_gap(&mut self, valuation: &Valuation) {
+        // The price may have changed since the listing was read.
+        let is_current = valuation.asking_price == self.offered_at;
+        let Some(percent_below) = valuation.gap().filter(|_| is_current) else { return };
+        let Some(mut explanation) = explain(valuation) else { return };
+        explanation.worth.truncate(1);
+        explanation.comparables.clear();
+        if self.figures.is_some() {
+            // The figures of a strategy end with them.
+            explanation.warnings.clear();
+        }
+        self.gap = Some(gap(percent_below));
+        self.percent_below = Some(percent_below);
+        self.is_bargain = percent_below >= BARGAIN_PERCENT_MIN;
+        self.valuation = Some(explanation);
+        self.notice = Some(valuation.notice.clone());
+    }
+
     /// Removes a price that looks mistyped. `believed` is the listing with the price before it.
-    pub(crate) fn doubting(self, event: &Notification, believed: &Listing<'_>) -> Card {
+    pub(crate) fn doubting(mut self, event: &Notification, believed: &Listing<'_>) -> Card {
+        self.offered_at = None;
         // Either price may be the mistyped one, unless a still earlier price supports the first.
         let Some(before) = price_before(event, believed) else {
             return Card { price: "Price to be confirmed".into(), price_before: None, ..self };
@@ -278,21 +308,41 @@ mod tests {
     #[test]
     fn only_a_home_below_its_market_value_is_called_an_opportunity() {
         let body = br#"{"ListPrice":1000}"#;
-        for (value, gap, headline) in [
-            (Some(1_100), Some("9% below market value"), "Opportunity"),
-            (Some(1_010), Some("1% below market value"), "Asking"),
-            (Some(1_004), Some("At market value"), "Asking"),
-            (Some(970), Some("3% above market value"), "Asking"),
+        for (discount, gap, headline) in [
+            (Some(0.091), Some("9% below market value"), "Opportunity"),
+            (Some(0.01), Some("1% below market value"), "Asking"),
+            (Some(0.004), Some("At market value"), "Asking"),
+            (Some(-0.031), Some("3% above market value"), "Asking"),
             (None, None, "Asking"),
         ] {
             let valuation = serde_json::json!({
                 "asking_price": 1_000, "discount": 0.26, "distressed": false, "notice": "",
-                "value": value.map(|price| serde_json::json!({"price": price, "p10": 1, "p90": 2})),
+                "value": {"price": 1_100, "p10": 1, "p90": 2, "discount": discount},
             });
             let valuation = serde_json::from_value(valuation).unwrap();
             let event = Notification::opportunity(1_000, 0);
             let card = Card::new("A1", &event, &read(body), body, Some(&valuation));
             assert_eq!((card.gap.as_deref(), &*card.headline), (gap, headline));
+        }
+    }
+
+    #[test]
+    fn any_home_for_sale_gets_the_gap_of_its_current_price() {
+        let valuation = serde_json::json!({
+            "asking_price": 1_000, "distressed": false, "notice": "",
+            "value": {"price": 1_100, "p10": 1, "p90": 2, "discount": 0.091},
+        });
+        let valuation = serde_json::from_value(valuation).unwrap();
+        for (fields, expected) in [
+            (r#""Active","ListPrice":1000"#, Some("9% below market value")),
+            (r#""Active","ListPrice":900"#, None),
+            (r#""Sold","ListPrice":1000"#, None),
+            (r#""For Rent","ListPrice":1000"#, None),
+        ] {
+            let event = Notification::new(EventKind::Price, 0);
+            let mut card = card(&event, &format!(r#"{{"Status":{fields}}}"#));
+            card.add_gap(&valuation);
+            assert_eq!(card.gap.as_deref(), expected, "{fields}");
         }
     }
 

@@ -16,6 +16,8 @@ use crate::app::App;
 use crate::comps::{Comps, Unavailable, Valuation};
 use crate::homes::lookup;
 use crate::model::profile::Profile;
+use crate::strategy::{firm_rents, uses_firm_rents};
+use crate::users::saved::SavedSearch;
 
 /// The number of listings in one read from the store.
 pub(crate) const READ_MAX: usize = 100;
@@ -47,6 +49,7 @@ pub(crate) struct Listings {
     /// The service whose database has the settled profiles.
     app: Option<Arc<App>>,
     cache: Mutex<Cache>,
+    firm_rents: OnceCell<Option<String>>,
 }
 
 #[derive(Default)]
@@ -90,7 +93,12 @@ impl Cache {
 
 impl Listings {
     pub(crate) fn new(client: &Client, app: Option<Arc<App>>) -> Listings {
-        Listings { client: client.clone(), app, cache: Mutex::default() }
+        Listings {
+            client: client.clone(),
+            app,
+            cache: Mutex::default(),
+            firm_rents: OnceCell::new(),
+        }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -162,6 +170,14 @@ impl Listings {
     pub(crate) async fn estimate(&self, comps: &Comps, id: &str) -> Estimated {
         let cell = cell(&mut self.cache().estimates, id);
         cell.get_or_init(|| comps.estimate(id)).await.clone()
+    }
+
+    /// Returns the firm's table of rents if a search uses it, or `None` if it cannot be read.
+    pub(crate) async fn firm_rents(&self, saved: &SavedSearch) -> Option<&str> {
+        let Some(app) = self.app.as_ref().filter(|_| uses_firm_rents(saved)) else {
+            return Some("");
+        };
+        self.firm_rents.get_or_init(|| async { firm_rents(app).await.ok() }).await.as_deref()
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {

@@ -7,5 +7,6 @@ pub(crate) mod attribution;
 pub(crate) mod card;
 pub(crate) mod compose;
 pub(crate) mod enqueue;
+mod gaps;
 pub(crate) mod listings;
 pub(crate) mod select;

@@ -23,6 +23,7 @@ use crate::model::notification::{Notification, is_off_market, is_wanted};
 use crate::model::profile::{Expanded, Profile};
 use crate::model::slip;
 use crate::render::card::Card;
+use crate::render::gaps;
 use crate::render::listings::{Listings, READ_MAX, Read, Stored, shared};
 use crate::strategy::{Verdict, judge};
 use crate::users::keywords::Text;
@@ -136,6 +137,9 @@ pub(crate) async fn select(
     } else {
         found.more += unread.len() + draft.overflow;
         found.unread = unread.iter().map(|&pending| pending.clone()).collect();
+    }
+    if let Some(comps) = comps {
+        gaps::add(listings, comps, &mut found.cards).await;
     }
     let shown = found.cards.iter().map(|card| card.id.as_str());
     found.also_matching = recipient.also_matching(shown, &flagging);
@@ -300,13 +304,16 @@ impl Selector<'_> {
         let saved = self.draft.saved;
         let Some(strategy) = &saved.refinements.strategy else { return Verdict::Meets(None) };
         let Some(comps) = self.comps else { return Verdict::Unknown };
+        let Some(rents) = self.listings.firm_rents(saved).await else { return Verdict::Unknown };
         let mut hasher = DefaultHasher::new();
-        (&saved.link, strategy, id, body).hash(&mut hasher);
+        (&saved.link, strategy, rents, id, body).hash(&mut hasher);
         if comps.misses.contains(hasher.finish()) {
             return Verdict::Fails;
         }
         let verdict = match self.listings.estimate(comps, id).await {
-            Ok(Some(found)) if found.asking_price == listing.list_price() => judge(saved, &found),
+            Ok(Some(found)) if found.asking_price == listing.list_price() => {
+                judge(saved, &found, rents)
+            }
             Ok(None) => return Verdict::Fails,
             // The price may have changed between the two reads.
             Ok(Some(_)) | Err(_) => Verdict::Unknown,
@@ -367,7 +374,7 @@ impl Selector<'_> {
                 && (rule.keywords().is_empty() || Text::of(listing).has_all(rule.keywords()))
                 && self.listings.has_background(&rule.background, id, listing).await.ok()?
             {
-                searches.push((saved, &rule.filter));
+                searches.push((saved, &rule.filter, self.listings.firm_rents(saved).await?));
             }
         }
         if searches.is_empty() {
@@ -376,11 +383,12 @@ impl Selector<'_> {
         let deadline = *self.deadline.get_or_insert(Instant::now() + OTHER_VALUATIONS_TIMEOUT);
         let valuation = comps.if_prompt(deadline, self.listings.estimate(comps, id)).await?.ok()?;
         let valuation = valuation.filter(|it| it.asking_price == flag.opportunity_price)?;
-        searches.retain(|(saved, _)| {
-            valuation.qualifies_for(saved) && matches!(judge(saved, &valuation), Verdict::Meets(_))
+        searches.retain(|(saved, _, rents)| {
+            valuation.qualifies_for(saved)
+                && matches!(judge(saved, &valuation, rents), Verdict::Meets(_))
         });
-        self.flagging.extend(searches.iter().map(|(saved, _)| saved.name.clone()));
-        searches.first().map(|(saved, filter)| limit_comparables(valuation, saved, filter))
+        self.flagging.extend(searches.iter().map(|(saved, ..)| saved.name.clone()));
+        searches.first().map(|(saved, filter, _)| limit_comparables(valuation, saved, filter))
     }
 }
 

@@ -52,7 +52,7 @@ impl Refinements {
                 "distressed" => found.distressed = value(&name, &text)?,
                 "favourites" => found.favourites = value(&name, &text)?,
                 "paused" => found.paused = value(&name, &text)?,
-                "strategy" => found.strategy = Some(Conditions::parse(&text).map(|_| text)?),
+                "strategy" => found.strategy = Some(Conditions::parse(&text, "").map(|_| text)?),
                 _ => fields.push((name, text)),
             }
         }

@@ -6,6 +6,14 @@ use platbook_criteria::internal::{ActivityFilter, Strategy};
 use url::form_urlencoded;
 
 const BYTES_MAX: usize = 4_000;
+const RENT_TABLE: &str = "rent_table";
+
+/// Returns whether a strategy is a rental without a table of rents of its own.
+pub(crate) fn needs_firm_rents(query: &str) -> bool {
+    let mut pairs = form_urlencoded::parse(query.as_bytes());
+    { pairs }.any(|(name, value)| name == "plan" && value == "rental")
+        && pairs.all(|(name, _)| name != RENT_TABLE)
+}
 
 pub(crate) struct Conditions {
     pub(crate) activity: ActivityFilter,
@@ -13,11 +21,15 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    pub(crate) fn parse(query: &str) -> Result<Conditions, ApiError> {
+    /// `firm_rents` is the table of a rental that [has none](needs_firm_rents). It may be empty.
+    pub(crate) fn parse(query: &str, firm_rents: &str) -> Result<Conditions, ApiError> {
         if query.is_empty() || query.len() > BYTES_MAX {
             return Err(bad(format!("strategy: expected a query of at most {BYTES_MAX} bytes")));
         }
-        let mut pairs = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let mut pairs = Vec::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
+        if !firm_rents.is_empty() && needs_firm_rents(query) {
+            pairs.push((RENT_TABLE.into(), firm_rents.into()));
+        }
         let activity = ActivityFilter::take(&mut pairs)?;
         let strategy = Strategy::take(&mut pairs)?;
         if let Some((name, _)) = pairs.first() {

@@ -204,7 +204,8 @@ async fn a_load_under_a_hold_gives_a_search_one_email_with_only_its_news() {
     write("lead", 360_000, "Elm", 0).await;
     assert_eq!(alerts.status("DELETE /v1/hold").await, 204);
     alerts.expect_events("ada", "cut:price other:new lead:opportunity").await;
-    alerts.expect_events("bo", "cut:price").await;
+    let text = alerts.expect_events("bo", "cut:price").await;
+    assert!(text.contains(" market value\nPrice cut: $490,000"), "{text}");
     assert_eq!(alerts.relay.count(), 2);
 }
 
@@ -268,4 +269,14 @@ async fn a_digest_on_postgresql_reports_an_opportunity_once() {
         alerts.postgres.as_ref().unwrap().execute("UPDATE digests SET due = 0").await;
         alerts.expect_events("weekly", events).await;
     }
+
+    // A digest that falls due during an upload waits for all of it.
+    assert_eq!(alerts.status("PUT /v1/hold").await, 204);
+    let evaluated = alerts.metric("evaluated_total").await;
+    alerts.postgres.as_ref().unwrap().execute("UPDATE digests SET due = 0").await;
+    put(&store, "c", 358_000).await;
+    alerts.wait_for_metric("evaluated_total", |count| count > evaluated).await;
+    put(&store, "d", 357_000).await;
+    assert_eq!(alerts.status("DELETE /v1/hold").await, 204);
+    alerts.expect_events("weekly", "a:opportunity b:opportunity c:opportunity d:opportunity").await;
 }
