@@ -173,6 +173,7 @@ async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) 
         // The URL of the tiles may contain the firm's key.
         "map": if is_stranger { json!({}) } else { app.basemap.describe(settings.streets) },
         "photos": settings.photos || app.photos.is_some(),
+        "rent_table": if is_stranger { String::new() } else { app.rent_table() },
         "members": app.members.is_some(),
         "disclaimer": app.disclaimer,
         "notice": app.notice,

@@ -98,6 +98,11 @@ impl App {
         }
     }
 
+    /// Returns the firm's table of rents, which is empty without members.
+    pub(crate) fn rent_table(&self) -> String {
+        self.members.as_ref().map(Members::rent_table).unwrap_or_default()
+    }
+
     pub(crate) fn today(&self) -> Date {
         Date::of(self.clock.wall())
     }

@@ -5,7 +5,26 @@ use platbook_listing::internal::History;
 use platbook_listing::{Date, Listing, Price};
 use platbook_protocol::TimeMs;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Card {
+    pub(crate) id: String,
+    pub(crate) address: String,
+    pub(crate) street: Option<String>,
+    pub(crate) zip: String,
+    pub(crate) price_per_sqft: Option<u64>,
+    pub(crate) price_cut: Option<u64>,
+    pub(crate) cuts: u8,
+    pub(crate) back_on_market: bool,
+    pub(crate) monthly_fee: Option<u64>,
+    pub(crate) days_on_market: Option<u32>,
+    /// The public projection, whose fields the listing model defines.
+    pub(crate) listing: Map<String, Value>,
+    /// The words that a search has matched.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) highlights: Option<Vec<String>>,
+}
 
 /// Returns the card of a listing, or `None` if it is hidden. `shows` selects its pictures.
 pub(crate) fn build(
@@ -14,7 +33,7 @@ pub(crate) fn build(
     stored_at: Option<TimeMs>,
     today: Date,
     shows: impl Fn(&str) -> bool,
-) -> Option<Value> {
+) -> Option<Card> {
     let listing = listing.into_public()?;
     let mut fields = listing.public_json()?;
     if let Some(Value::Array(pictures)) = fields.get_mut("Pictures") {
@@ -22,35 +41,32 @@ pub(crate) fn build(
     }
     let address = listing.address();
     let History { cuts, has_returned, .. } = History::of(&listing);
-    let mut card = json!({
-        "id": id,
-        "address": address.to_string(),
-        "street": address.street_line(),
-        "zip": listing.zip().as_str(),
-        "price_per_sqft": Measure::PricePerSqft.of(&listing),
-        "price_cut": Measure::PriceCut.of(&listing).filter(|_| !listing.is_closed()),
-        "cuts": cuts,
-        "back_on_market": has_returned,
-        "monthly_fee": Measure::Hoa.of(&listing).filter(|fee| *fee > 0),
-        "days_on_market": listing.time_on_market(stored_at).and_then(|time| time.days(today)),
-    });
-    // The macro would copy every field.
-    card["listing"] = Value::Object(fields);
-    Some(card)
+    Some(Card {
+        id: id.to_string(),
+        address: address.to_string(),
+        street: address.street_line(),
+        zip: listing.zip().as_str().to_string(),
+        price_per_sqft: Measure::PricePerSqft.of(&listing),
+        price_cut: Measure::PriceCut.of(&listing).filter(|_| !listing.is_closed()),
+        cuts,
+        back_on_market: has_returned,
+        monthly_fee: Measure::Hoa.of(&listing).filter(|fee| *fee > 0),
+        days_on_market: listing.time_on_market(stored_at).and_then(|time| time.days(today)),
+        listing: fields,
+        highlights: None,
+    })
 }
 
 /// Removes the long fields that a list of homes does not display.
-pub(crate) fn abridge(mut card: Value) -> Value {
-    if let Some(fields) = card["listing"].as_object_mut() {
-        fields.retain(|name, value| match (name.as_str(), value) {
-            ("Pictures", Value::Array(pictures)) => {
-                pictures.truncate(1);
-                true
-            }
-            ("Features", _) => true,
-            (name, value) => name != "PublicRemarks" && !value.is_array() && !value.is_boolean(),
-        });
-    }
+pub(crate) fn abridge(mut card: Card) -> Card {
+    card.listing.retain(|name, value| match (name.as_str(), value) {
+        ("Pictures", Value::Array(pictures)) => {
+            pictures.truncate(1);
+            true
+        }
+        ("Features", _) => true,
+        (name, value) => name != "PublicRemarks" && !value.is_array() && !value.is_boolean(),
+    });
     card
 }
 
@@ -72,12 +88,14 @@ impl From<Price> for ShownPrice {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn card(body: &Value) -> Option<Value> {
-        build("a", platbook_listing::read(body.to_string().as_bytes()), None, Date(20_000), |_| {
-            true
-        })
+        let body = body.to_string();
+        let listing = platbook_listing::read(body.as_bytes());
+        build("a", listing, None, Date(20_000), |_| true).map(|card| json!(card))
     }
 
     #[test]
@@ -126,8 +144,8 @@ mod tests {
                 let body = sample.spell("a", "98103", spelling);
                 let listing = platbook_listing::read(body.as_bytes());
                 let card = build("a", listing, None, Date(30_000), |_| false).unwrap();
-                let fields = ["Price", "Baths", "Market"].map(|name| &card["listing"][name]);
-                json!([fields, card["price_per_sqft"], card["days_on_market"]])
+                let fields = ["Price", "Baths", "Market"].map(|name| card.listing.get(name));
+                json!([fields, card.price_per_sqft, card.days_on_market])
             };
             (1..8).for_each(|spelling| assert_eq!(figures(spelling), figures(0), "seed {seed}"));
         }

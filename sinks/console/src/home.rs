@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::listings::card;
+use crate::rents;
 use crate::reply::{ApiResult, configured};
 use crate::valuations::{Presented, present};
 
@@ -91,7 +92,7 @@ pub(crate) async fn estimate(
     if let Some(prefixes) = reader.caller().and_then(Caller::zip_prefixes) {
         edits.push(format!("visible_zips={}", encode(&prefixes.join(","))));
     }
-    let path = format!("/v1/estimates?{}", edits.join("&"));
+    let path = format!("/v1/estimates?{}", rents::complete(&edits.join("&"), &app.rent_table()));
     let comps = configured(app.comps.as_ref(), "comps")?;
     let valuation = comps.post(&path, &listing).await?;
     let card = card(&app, "", listing.to_string().as_bytes(), None);

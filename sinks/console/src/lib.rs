@@ -39,6 +39,7 @@ mod photos;
 mod places;
 mod preload;
 mod program;
+mod rents;
 mod reply;
 mod report;
 mod search;

@@ -16,9 +16,10 @@ use platbook_listing::Listing;
 use platbook_listing::internal::{COPIED_PHOTOS, needs_storage_time};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::app::App;
+use crate::card::Card;
 use crate::reply::ApiResult;
 use crate::store::read_store;
 
@@ -30,16 +31,11 @@ pub(crate) const IDS_MAX: usize = 100;
 const CONCURRENT_READS: usize = 16;
 
 /// Returns the card of a listing, or `None` if its display flags hide it.
-pub(crate) fn card(
-    app: &App,
-    id: &str,
-    listing: &[u8],
-    stored_at: Option<TimeMs>,
-) -> Option<Value> {
+pub(crate) fn card(app: &App, id: &str, listing: &[u8], stored_at: Option<TimeMs>) -> Option<Card> {
     card_of(app, id, platbook_listing::read(listing), stored_at)
 }
 
-fn card_of(app: &App, id: &str, listing: Listing<'_>, stored_at: Option<TimeMs>) -> Option<Value> {
+fn card_of(app: &App, id: &str, listing: Listing<'_>, stored_at: Option<TimeMs>) -> Option<Card> {
     let with_pictures = app.settings().photos;
     let shows = |url: &str| {
         if url.starts_with(COPIED_PHOTOS) { app.photos.is_some() } else { with_pictures }
@@ -52,7 +48,7 @@ pub(crate) async fn read_cards(
     app: &App,
     reader: &Reader,
     ids: &[String],
-) -> ApiResult<Vec<Option<Value>>> {
+) -> ApiResult<Vec<Option<Card>>> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
@@ -84,7 +80,7 @@ pub(crate) async fn to_cards(
     reader: &Reader,
     ids: &[String],
     bodies: Vec<Body<'_>>,
-) -> ApiResult<Vec<Option<Value>>> {
+) -> ApiResult<Vec<Option<Card>>> {
     let mut cards = vec![None; ids.len()];
     let mut singles = Vec::new();
     for (at, body) in bodies.into_iter().enumerate() {
@@ -111,10 +107,18 @@ pub(crate) async fn to_cards(
     Ok(cards)
 }
 
+#[derive(Serialize)]
+pub(crate) struct Listings<T> {
+    pub(crate) listings: Vec<T>,
+}
+
 /// Handles `GET /api/listings?ids=a,b`.
-pub(crate) async fn by_id(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
-    let cards = read_cards(&app, &reader, &named_ids(&uri)?).await?;
-    Ok(Json(Value::from_iter([("listings", cards)])))
+pub(crate) async fn by_id(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Listings<Option<Card>>>> {
+    Ok(Json(Listings { listings: read_cards(&app, &reader, &named_ids(&uri)?).await? }))
 }
 
 pub(crate) fn named_ids(uri: &Uri) -> ApiResult<Vec<String>> {
@@ -123,20 +127,28 @@ pub(crate) fn named_ids(uri: &Uri) -> ApiResult<Vec<String>> {
     ids.split(',').map(params::decode).collect()
 }
 
+#[derive(Serialize)]
+pub(crate) struct ZipPage {
+    zip: String,
+    total: usize,
+    hits: Vec<Card>,
+    next: Option<String>,
+}
+
 /// Handles `GET /api/zips/{zip}`. The next page is `?after=ID`, with the response's `next`.
 pub(crate) async fn by_zip(
     State(app): State<Arc<App>>,
     reader: Reader,
     Segment(zip): Segment,
     uri: Uri,
-) -> ApiResult {
+) -> ApiResult<Json<ZipPage>> {
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let after = params::decode(params::raw_value(&uri, "after").unwrap_or_default())?;
     read_store(&app, read_zip(&app, zip, &after)).await.map(Json)
 }
 
-async fn read_zip(app: &App, zip: Zip, after: &str) -> Result<Value, Error> {
+async fn read_zip(app: &App, zip: Zip, after: &str) -> Result<ZipPage, Error> {
     let _slot = app.zip_reads.acquire().await;
     // Unlike a ZIP scan, the change stream reports each ID, whichever field it is stored in.
     let mut changes = app.client.changes().filter(Filter::new().zip(zip)).until_now().follow()?;
@@ -161,6 +173,6 @@ async fn read_zip(app: &App, zip: Zip, after: &str) -> Result<Value, Error> {
         }
     }
     let next = cards.keys().next_back().filter(|last| visible.iter().any(|id| id > *last)).cloned();
-    let hits: Vec<Value> = cards.into_values().collect();
-    Ok(json!({"zip": zip.as_str(), "total": visible.len(), "hits": hits, "next": next}))
+    let hits = cards.into_values().collect();
+    Ok(ZipPage { zip: zip.as_str().to_string(), total: visible.len(), hits, next })
 }

@@ -10,10 +10,9 @@ use platbook_api::params::Segment;
 use platbook_http::encode;
 use platbook_listing::{HomeIdentity, Listing, Mapping};
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::app::App;
-use crate::card::abridge;
+use crate::card::{Card, abridge};
 use crate::listings::read_cards;
 use crate::reply::{ApiResult, not_found};
 use crate::search;
@@ -30,12 +29,12 @@ const ON_MARKET: &str = "market=sale&status=Active&status=ActiveUnderContract&st
 
 #[derive(Serialize)]
 pub(crate) struct Report {
-    home: Value,
+    home: Card,
     valuation: Presented,
     /// The cards of the comparables, for their photos and listing offices.
-    sales: Vec<Value>,
+    sales: Vec<Card>,
     /// Similar homes on the market, nearest first, or `None` if they cannot be searched for.
-    competitors: Option<Vec<Value>>,
+    competitors: Option<Vec<Card>>,
     /// For a guest, whom `/api/about` does not tell about the map.
     #[serde(skip_serializing_if = "Option::is_none")]
     streets: Option<Streets>,
@@ -64,14 +63,15 @@ pub(crate) async fn get(
 }
 
 /// Interprets a card. It has no coordinates if the address is withheld.
-fn read<T>(card: &Value, take: impl FnOnce(&Listing<'_>) -> T) -> T {
+fn read<T>(card: &Card, take: impl FnOnce(&Listing<'_>) -> T) -> T {
     // A card has standard names, so the configured mapping does not apply.
     static STANDARD: LazyLock<Mapping> = LazyLock::new(Mapping::default);
-    take(&Listing::new(&STANDARD, card["listing"].to_string().as_bytes()))
+    let body = serde_json::to_vec(&card.listing).expect("the keys of its map are strings");
+    take(&Listing::new(&STANDARD, &body))
 }
 
 /// Returns the distance between nearby homes in millionths of a degree of latitude.
-fn distance((lat, lon): (f64, f64), card: &Value) -> Option<u64> {
+fn distance((lat, lon): (f64, f64), card: &Card) -> Option<u64> {
     let other = read(card, |listing| listing.coordinates())?;
     Some((1e6 * (other.0 - lat).hypot((other.1 - lon) * lat.to_radians().cos())) as u64)
 }
@@ -91,23 +91,23 @@ fn searches(home: &Listing<'_>) -> Vec<String> {
 }
 
 /// Returns whether two cards show one home, however they spell its address or state its area.
-fn is_same(one: &Value, other: &Value) -> bool {
+fn is_same(one: &Card, other: &Card) -> bool {
     let home = |card| HomeIdentity { area: 1, ..read(card, |listing| listing.home()) };
-    one["id"] == other["id"]
-        || one["street"].is_string() && one["address"] == other["address"]
-        || one["zip"] == other["zip"] && home(one).is_same(&home(other)) == Some(true)
+    one.id == other.id
+        || one.street.is_some() && one.address == other.address
+        || one.zip == other.zip && home(one).is_same(&home(other)) == Some(true)
 }
 
 /// Without an address that identifies a home, only its public facts can tell it from another.
-fn may_be_same(one: &Value, other: &Value) -> bool {
+fn may_be_same(one: &Card, other: &Card) -> bool {
     let facts = ["LivingArea", "BedroomsTotal", "YearBuilt"];
     is_same(one, other)
-        || one["zip"] == other["zip"]
-            && facts.iter().all(|name| one["listing"][name] == other["listing"][name])
+        || one.zip == other.zip
+            && facts.iter().all(|name| one.listing.get(*name) == other.listing.get(*name))
             && [one, other].iter().any(|card| read(card, |it| it.home_address().is_none()))
 }
 
-async fn competitors(app: &Arc<App>, reader: &Reader, home: &Value) -> Option<Vec<Value>> {
+async fn competitors(app: &Arc<App>, reader: &Reader, home: &Card) -> Option<Vec<Card>> {
     let centre = read(home, |listing| listing.coordinates());
     let mut found = Vec::new();
     for path in read(home, searches) {

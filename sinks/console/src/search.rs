@@ -16,10 +16,10 @@ use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::Caller;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::app::App;
+use crate::card::Card;
 use crate::listings::{Body, read_cards, to_cards};
 use crate::reply::{ApiResult, configured};
 
@@ -35,13 +35,13 @@ struct Hit<'a> {
     #[serde(borrow)]
     listing: Option<&'a RawValue>,
     #[serde(default)]
-    highlights: Vec<Value>,
+    highlights: Vec<String>,
 }
 
 /// A response of the search service, with cards as its hits.
 #[derive(Serialize)]
 pub(crate) struct Page {
-    pub(crate) hits: Vec<Value>,
+    pub(crate) hits: Vec<Card>,
     #[serde(flatten)]
     others: BTreeMap<String, Box<RawValue>>,
 }
@@ -66,10 +66,8 @@ pub(crate) async fn search(
         to_cards(&app, &reader, &ids, bodies.map(|it| it.unwrap_or(Body::Missing)).collect())
             .await?
     };
-    let highlight = |(card, hit): (Option<Value>, Hit<'_>)| {
-        let mut card = card?;
-        card["highlights"] = Value::Array(hit.highlights);
-        Some(card)
+    let highlight = |(card, hit): (Option<Card>, Hit<'_>)| {
+        Some(Card { highlights: Some(hit.highlights), ..card? })
     };
     Ok(Json(Page { hits: cards.into_iter().zip(hits).filter_map(highlight).collect(), others }))
 }

@@ -10,20 +10,22 @@ use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_comps_api::internal::{
-    AfterRepair, Details, Grid, GridRow, OpportunityPage, Others, Rent, Valuation,
+    AfterRepair, BriefPage, Details, Grid, GridRow, MarketValue, Offer, OfferPage, OpportunityPage,
+    Others, Rent, Valuation,
 };
 use platbook_criteria::bad;
+use platbook_criteria::internal::{Activity, Outcome};
 use platbook_http::encode;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::Caller;
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::app::App;
-use crate::card::abridge;
+use crate::card::{Card, abridge};
 use crate::files::File;
 use crate::listings::{IDS_MAX, named_ids, read_cards};
+use crate::rents;
 use crate::reply::{ApiResult, configured};
 use crate::search::{public_query, restricted_query};
 use crate::shares::Guest;
@@ -37,7 +39,7 @@ const CONCURRENT_ESTIMATES: usize = 8;
 pub(crate) struct Presented {
     #[serde(flatten)]
     valuation: Valuation,
-    card: Value,
+    card: Card,
 }
 
 impl Presented {
@@ -61,27 +63,50 @@ pub(crate) async fn leads(
     let query = restricted_query(&reader, &uri)?;
     let path = format!("/v1/opportunities?format=brief&limit={LEADS_MAX}&{query}");
     let comps = configured(app.comps.as_ref(), "comps")?;
-    let page = match comps.json(&format!("{path}&with_value=true")).await {
+    let page: BriefPage = match comps.get(&format!("{path}&with_value=true")).await {
         // During an upgrade, comps may not know the parameter. The page then maps asking prices.
-        Err(error) if error.detail().contains("with_value") => comps.json(&path).await?,
+        Err(error) if error.detail().contains("with_value") => comps.get(&path).await?,
         page => page?,
     };
-    let response = File::new("application/json", page.to_string().into()).respond(&headers);
+    let body = serde_json::to_string(&page).expect("a page has no map");
+    let response = File::new("application/json", body.into()).respond(&headers);
     // The page sends the tag itself, so no cache needs to store one caller's list.
     Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
 }
 
-/// Handles `GET /api/offers`: the best offers under a strategy, in brief.
-pub(crate) async fn offers(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
-    let path = format!("/v1/offers?{}", restricted_query(&reader, &uri)?);
-    let mut page = configured(app.comps.as_ref(), "comps")?.json(&path).await?;
-    // An address may have been withheld since comps read it, so pages take it from the card.
-    for offer in
-        page["offers"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut)
-    {
-        offer.remove("address");
+/// An offer without its address, which may have been withheld since comps read it. Pages take the
+/// address from the card.
+#[derive(Serialize)]
+pub(crate) struct ShownOffer {
+    id: String,
+    zip: Option<String>,
+    asking_price: u64,
+    market_value: Option<MarketValue>,
+    activity: Activity,
+    doubts: Vec<String>,
+    offer: Outcome,
+}
+
+impl From<Offer> for ShownOffer {
+    fn from(one: Offer) -> ShownOffer {
+        let Offer { id, address: _, zip, asking_price, market_value, activity, doubts, offer } =
+            one;
+        ShownOffer { id, zip, asking_price, market_value, activity, doubts, offer }
     }
-    Ok(Json(page))
+}
+
+/// Handles `GET /api/offers`: the best offers under a strategy, in brief.
+pub(crate) async fn offers(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<OfferPage<ShownOffer>>> {
+    let query = rents::complete(&restricted_query(&reader, &uri)?, &app.rent_table());
+    let comps = configured(app.comps.as_ref(), "comps")?;
+    let page: OfferPage = comps.get(&format!("/v1/offers?{query}")).await?;
+    let OfferPage { counts, offers, at, cursor, notice } = page;
+    let offers = offers.into_iter().map(ShownOffer::from).collect();
+    Ok(Json(OfferPage { counts, offers, at, cursor, notice }))
 }
 
 /// Handles `GET /api/estimates?ids=a,b`. It omits the listings that the caller may not see.
@@ -137,7 +162,7 @@ pub(crate) async fn estimate(
     uri: Uri,
 ) -> ApiResult<Json<Presented>> {
     params::listing_id(&id)?;
-    let query = public_query(&uri)?;
+    let query = rents::complete(public_query(&uri)?, &app.rent_table());
     let mut path = format!("/v1/estimates/{}?{query}", encode(&id));
     // The comps service sees the console's identity, and would let edits probe other ZIPs.
     if let Some(prefixes) = reader.caller().and_then(Caller::zip_prefixes)
@@ -165,7 +190,7 @@ fn withhold_repair(valuation: &mut Valuation) {
 }
 
 /// Replaces the embedded listing with its current card, and applies the caller's ZIP limit.
-pub(crate) fn present(mut valuation: Valuation, card: Value, reader: &Reader) -> Presented {
+pub(crate) fn present(mut valuation: Valuation, card: Card, reader: &Reader) -> Presented {
     if reader.is_limited() {
         for grid in grids(&mut valuation) {
             withhold(grid, |zip| reader.may_read(&zip));
@@ -230,7 +255,7 @@ fn withhold(grid: &mut Grid, may_read: impl Fn(Zip) -> bool) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

@@ -16,6 +16,8 @@ interface About {
   operate: boolean;
   administrator: boolean;
   members?: boolean;
+  /** The firm's rents, in the form of the term. It may be empty. */
+  rent_table: string;
   user: string | null;
   email: string | null;
   disclaimer: string | null;
@@ -244,6 +246,7 @@ interface Outcome {
 interface RankedOffer {
   id: string;
   asking_price: number;
+  market_value: MarketValue | null;
   activity: { days_on_market: number | null; cuts: number; back_on_market: boolean };
   doubts: string[];
   offer: Outcome;

@@ -47,7 +47,7 @@ pub(crate) use self::region::Regions;
 pub(crate) use self::related::related;
 use self::statistics::{Row, Stage};
 use crate::app::App;
-use crate::card::abridge;
+use crate::card::{Card, abridge};
 use crate::gaps::Gap;
 use crate::listings::{IDS_MAX, read_cards};
 use crate::reply::{ApiResult, configured};
@@ -195,7 +195,7 @@ pub(crate) async fn get(
     page["zip"] = zip.as_str().into();
     for (name, ids) in [("hits", hits), ("cuts", cuts)] {
         let cards = read_cards(&app, &reader, &ids).await?;
-        page[name] = cards.into_iter().flatten().map(abridge).collect();
+        page[name] = json!(Vec::from_iter(cards.into_iter().flatten().map(abridge)));
     }
     Ok(Json(page))
 }
@@ -238,7 +238,7 @@ struct Reduction {
 #[derive(Serialize)]
 pub(crate) struct Reductions {
     /// The cards of the homes.
-    cuts: Vec<Value>,
+    cuts: Vec<Card>,
     gaps: Vec<Gap>,
 }
 
@@ -262,14 +262,13 @@ pub(crate) async fn reductions(
     };
     let (ids, prices): (Vec<String>, Vec<f64>) =
         rows.iter().filter_map(cut).take(2 * CUTS_LISTED).unzip();
-    let confirm = |(card, before): (Option<Value>, f64)| {
-        let mut card = abridge(card.filter(|card| card["listing"]["StandardStatus"] == "Active")?);
-        let cut = before - card["listing"]["ListPrice"].as_f64()?;
+    let confirm = |(card, before): (Option<Card>, f64)| {
+        let mut card = abridge(card?);
+        let is_active = card.listing.get("StandardStatus")? == "Active";
+        let cut = before - card.listing.get("ListPrice")?.as_f64()?;
         // The card's own figure covers all cuts, and is the one that other pages show.
-        if card["price_cut"].is_null() {
-            card["price_cut"] = cut.into();
-        }
-        (cut > 0.0).then_some(card)
+        card.price_cut.get_or_insert(cut.round() as u64);
+        (is_active && cut > 0.0).then_some(card)
     };
     let cards = read_cards(&app, &reader, &ids).await?.into_iter().zip(prices);
     Ok(Json(Reductions { cuts: cards.filter_map(confirm).collect(), gaps }))

@@ -8,12 +8,11 @@ use platbook_api::Reader;
 use platbook_api::params::{self, Segment};
 use platbook_listing::HomeIdentity;
 use platbook_protocol::Zip;
-use serde_json::{Value, json};
 
 use super::mirrors;
 use crate::app::App;
-use crate::card::abridge;
-use crate::listings::read_cards;
+use crate::card::{Card, abridge};
+use crate::listings::{Listings, read_cards};
 use crate::reply::ApiResult;
 use crate::store::read_store;
 
@@ -29,11 +28,11 @@ pub(crate) async fn related(
     State(app): State<Arc<App>>,
     reader: Reader,
     Segment(id): Segment,
-) -> ApiResult {
+) -> ApiResult<Json<Listings<Card>>> {
     params::listing_id(&id)?;
     let zip = read_store(&app, app.client.get(id.as_str())).await?.map(|found| found.zip);
     let Some(zip) = zip.filter(|zip| *zip != Zip::Unknown && reader.may_read(zip)) else {
-        return Ok(Json(json!({"listings": []})));
+        return Ok(Json(Listings { listings: Vec::new() }));
     };
     let ids = {
         let rows = mirrors::read(&app, zip).await?.rows;
@@ -44,5 +43,5 @@ pub(crate) async fn related(
         found.into_iter().take(RELATED_MAX).map(|(id, _)| id.clone()).collect::<Vec<_>>()
     };
     let cards = read_cards(&app, &reader, &ids).await?;
-    Ok(Json(json!({"listings": cards.into_iter().flatten().map(abridge).collect::<Value>()})))
+    Ok(Json(Listings { listings: cards.into_iter().flatten().map(abridge).collect() }))
 }

@@ -26,6 +26,7 @@ use super::{Members, new_secret};
 use crate::app::App;
 use crate::auth::handlers::session_cookie;
 use crate::auth::{self, SignIn};
+use crate::rents;
 use crate::reply::ApiResult;
 use crate::settings::{SiteSettings, Streets};
 
@@ -223,6 +224,7 @@ async fn revoke_key(
 struct SettingsPage {
     #[serde(flatten)]
     chosen: SiteSettings,
+    rent_table: String,
     /// The flags that take precedence over a setting.
     fixed_by: Vec<&'static str>,
 }
@@ -234,7 +236,11 @@ async fn show_settings(
     let (members, _) = administrator(&app, &headers).await?;
     let flags = [("--tiles", app.basemap.has_streets()), ("--pictures", app.with_pictures)];
     let fixed_by = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
-    Ok(Json(SettingsPage { chosen: members.site_settings(), fixed_by }))
+    Ok(Json(SettingsPage {
+        chosen: members.site_settings(),
+        rent_table: members.rent_table(),
+        fixed_by,
+    }))
 }
 
 /// Unlike the stored form, a request with a misspelt field must not turn a setting off.
@@ -243,6 +249,8 @@ async fn show_settings(
 struct SettingsRequest {
     streets: Option<Streets>,
     photos: bool,
+    /// If it is absent, the table stays as it is.
+    rent_table: Option<String>,
 }
 
 async fn change_settings(
@@ -251,7 +259,8 @@ async fn change_settings(
     Document(body): Document,
 ) -> ApiResult<StatusCode> {
     let (Members { settings, store }, actor) = administrator(&app, &headers).await?;
-    let SettingsRequest { streets, photos } = parse(&body)?;
+    let SettingsRequest { streets, photos, rent_table } = parse(&body)?;
+    rent_table.as_deref().map_or(Ok(()), rents::check)?;
     if let Some(streets) = &streets {
         streets.check(enabled(&app)?.1.site().0)?;
     }
@@ -261,10 +270,13 @@ async fn change_settings(
     let change = |roster: &mut Roster| {
         roster.check_administrator(settings, &actor)?;
         roster.site = Some(chosen.clone());
+        if let Some(table) = &rent_table {
+            roster.rent_table.clone_from(table);
+        }
         Ok(())
     };
     store.update(change).await?;
-    info!(target: "audit", actor, tiles, photos, "settings changed");
+    info!(target: "audit", actor, tiles, photos, rent_table, "settings changed");
     Ok(StatusCode::NO_CONTENT)
 }
 

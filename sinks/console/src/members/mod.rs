@@ -89,6 +89,11 @@ impl Members {
         self.store.snapshot().roster.site.clone().unwrap_or_default()
     }
 
+    /// Answers from the copy, however old it is.
+    pub(crate) fn rent_table(&self) -> String {
+        self.store.snapshot().roster.rent_table.clone()
+    }
+
     async fn key(&self, secret: &str) -> ApiResult<Key> {
         let key = self.find(|roster| roster.key(&self.settings, secret).cloned()).await?;
         key.ok_or_else(|| ApiError::new(Code::Unauthorized, "the key is unknown or was revoked"))

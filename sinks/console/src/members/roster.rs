@@ -85,6 +85,9 @@ pub(super) struct Roster {
     /// A console of 0.4.0 drops these when it changes the roster, which turns them off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) site: Option<SiteSettings>,
+    /// The firm's [rents](crate::rents). The alerts service reads this field too.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) rent_table: String,
 }
 
 /// Secrets are random, so a fast hash suffices, and the time of a comparison reveals nothing.
@@ -275,7 +278,8 @@ mod tests {
     fn the_settings_have_a_fixed_format() {
         let text = concat!(
             r#"{"members":{},"removed":[],"erasures":{},"keys":{},"setup_link":null,"site":{"#,
-            r#""streets":{"tiles":"https://t/{z}/{x}/{y}","attribution":"T"},"photos":true}}"#,
+            r#""streets":{"tiles":"https://t/{z}/{x}/{y}","attribution":"T"},"photos":true},"#,
+            r#""rent_table":"98103-1500--2400"}"#,
         );
         let roster: Roster = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&roster).unwrap(), text);

@@ -312,7 +312,7 @@ export function analystTests() {
   it("finds basements and deals, with estimates in the results and their export", async () => {
     const page = await visit(urls.web);
     await search(page, "basement 98103");
-    await see(page.locator(".cards"), /Estimate \$\d/);
+    await see(page.locator(".cards"), /(below|above|At) market value \$\d/);
     const lines = (await exported(page)).trim().split("\n");
     assert.equal(lines.length - 1, dollars(await page.locator("h1").innerText()));
     assert.match(lines[1], /"Asking price",("")?,\d{6}/);

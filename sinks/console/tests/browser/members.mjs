@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { it } from "node:test";
 import { audit, follow, press, see, visit } from "./chromium.mjs";
 import { home, startConsole } from "./fixture.mjs";
-import { dir, kill, run, takeEmail, until, urls, write } from "./site.mjs";
+import { amend, dir, kill, run, takeEmail, until, urls, write } from "./site.mjs";
 
 const IMAGE =
   '<svg xmlns="http://www.w3.org/2000/svg" width="256" height="256"><path d="M0 90h256M90 0v256" stroke="gray"/></svg>';
@@ -129,6 +129,34 @@ async function checkSellersReport(owner, seller) {
   assert.doesNotMatch(JSON.stringify({ ...plain.valuation, comparables: [], value: 0 }), secrets);
 }
 
+/** A ranking, a valuation and the emails of a saved strategy all follow the firm's table. */
+async function checkFirmsRents(owner) {
+  const enter = async (text) => {
+    await owner.goto(`${urls.firm}/settings`);
+    await owner.getByLabel("Rent table").fill(text);
+    await press(owner, "Save settings");
+  };
+  await enter("98103, 1,500");
+  await see(owner, "is not a ZIP and monthly rents");
+  await enter("98103, , , , 2500");
+  await see(owner, "Saved. Other members");
+  await owner.goto(`${urls.firm}/strategy?plan=rental&zip=98103&min_price=399000&max_price=400000`);
+  await press(owner, "Rental with cash");
+  await see(owner.locator('[data-home="fixer"]'), "rent $30,000 a year, from the rent table");
+  await press(owner, "Save search");
+  await press(owner, "Save");
+  await see(owner, "Search saved");
+  await follow(owner, "8 Cedar St");
+  await see(owner.locator(".sum"), "$30,000");
+  await enter("98103, , , , 3000");
+  await see(owner, "Saved. Other members");
+  await amend("fixer", { ListPrice: 399_000 });
+  await takeEmail(
+    (await (await owner.request.get(`${urls.firm}/api/about`)).json()).email,
+    "$36,000",
+  );
+}
+
 export function memberTests() {
   it("lets an administrator invite a colleague, whose shared link ends with the removal", async () => {
     await startConsole("firm", FIRM);
@@ -174,7 +202,7 @@ export function memberTests() {
     await kill("firm");
   });
 
-  it("shows streets and photos once they are turned on, and a seller no value after repair", async () => {
+  it("applies the settings of streets, photos and rents, and shows a seller no value after repair", async () => {
     const Media = [{ MediaURL: PHOTO }];
     const fields = { UnparsedAddress: "8 Cedar St", PublicRemarks: "Needs work.", Media };
     // At this size it does not compete with `bargain`, whose photo has no stand-in.
@@ -183,6 +211,7 @@ export function memberTests() {
     const owner = await firstAdministrator();
     await turnOnStreetsAndPhotos(owner, await tileServer());
     await checkSellersReport(owner, await visit(`${urls.firm}/sign-in`));
+    await checkFirmsRents(owner);
     await owner.goto(`${urls.firm}/settings`);
     for (const label of ["Show streets", "Show listing photos"])
       await owner.getByLabel(label).uncheck();

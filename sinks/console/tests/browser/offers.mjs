@@ -95,6 +95,7 @@ export async function checkStrategy(page, email) {
   await press(page, "Flip with a loan");
   await see(page, "No home meets your margin");
   await see(row("taxed"), "off the asking price");
+  await see(row("taxed"), /(below|above|At) market value/);
   await press(page, "Rent out");
   await press(page, "Enter your numbers");
   await page.getByRole("dialog").getByRole("button", { name: "Rental with cash" }).click();

@@ -32,6 +32,7 @@ describe("a lead", () => {
     for (const [fields, text] of [
       [{ caveats: ["as_is"] }, "Bargain, but see caveats"],
       [{ reasons: [{ kind: "suspect_words" }] }, "Bargain, but check the remarks"],
+      [{ reasons: [{ kind: "unbuilt" }] }, "Bargain, but may not be built yet"],
       [{ likely_close: { price: 718_000 } }, "Bargain, but expect bidding"],
       [{ level: "suspect" }, "May be an error"],
     ])
@@ -45,11 +46,17 @@ describe("a lead", () => {
     assert.deepEqual(sides(lead(725_000, { comparables: comparables(790_000) })), ["neutral"]);
     const ordinary = { kind: null, comparables: comparables(750_000) };
     assert.deepEqual(sides(lead(660_000, ordinary)), ["neutral"]);
-    const reasons = ["price_cut", "days_on_market", "stale_price", "not_yet_invented"];
+    const reasons = [
+      "price_cut",
+      "days_on_market",
+      "stale_price",
+      "unknown_condition",
+      "not_yet_invented",
+    ];
     const after = (days) =>
       sides(lead(660_000, { days_on_market: days, reasons: reasons.map((kind) => ({ kind })) }));
-    assert.deepEqual(after(5), ["neutral", "neutral", "against", "against"]);
-    assert.deepEqual(after(230), ["neutral", "against", "against", "against"]);
+    assert.deepEqual(after(5), ["neutral", "neutral", "against", "against", "against"]);
+    assert.deepEqual(after(230), ["neutral", "against", "against", "against", "against"]);
   });
 
   it("has the same gap in words and on its pin", () => {

@@ -23,6 +23,7 @@ export const unavailableStatus = (card) => {
 export const doubtOf = (evidence, figure) => {
   const { caveats, confidence, level, rent } = evidence;
   if (caveats?.length) return "see caveats";
+  if (evidence.reasons?.some(({ kind }) => kind === "unbuilt")) return "may not be built yet";
   if (hasSuspectWords(evidence)) return "check the remarks";
   // The number of bedrooms is as certain with a poor estimate as with a good one.
   if (figure === "fact") return null;

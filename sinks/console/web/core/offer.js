@@ -90,7 +90,7 @@ export const breakEven = ({ figures }) => {
 /** @type {Record<string, string>} */
 export const RENT_SOURCES = {
   stated: "as listed",
-  table: "from your table",
+  table: "from the rent table",
   size: "by size",
   estimate: "estimated",
 };

@@ -34,6 +34,8 @@ export const FIELDS = {
 };
 export const LOCAL_ESTIMATES = "local_estimates";
 export const RENT_TABLE = "rent_table";
+/** The value of that term which chooses the firm's table, as its absence does. */
+export const FIRMS_RENTS = "firm";
 /** Each is added to the amount for the same cost. */
 export const RATES = ["closing_rate", "holding_rate", "insurance_rate"];
 export const TERMS = ["plan", LOCAL_ESTIMATES, RENT_TABLE, ...Object.keys(FIELDS)];

@@ -2,6 +2,7 @@
 import { request } from "../core/api.js";
 import { compact, shortMoney } from "../core/format.js";
 import { html } from "../core/html.js";
+import { withValues } from "../core/values.js";
 import { pinOf, preview } from "../ui/card.js";
 import { failure } from "../ui/states.js";
 import { boundsParameter } from "./places.js";
@@ -38,7 +39,8 @@ const previews = async (filters, box) => {
   /** @type {Promise<SearchResults>} */
   const found = request(`/api/search?${params}&limit=${PREVIEWS_MAX}`);
   return found.then(
-    ({ hits }) => html`${hits.length ? hits.map(preview) : "No longer listed."}`,
+    async ({ hits }) =>
+      html`${hits.length ? (await withValues(hits)).map(preview) : "No longer listed."}`,
     failure,
   );
 };

@@ -16,6 +16,7 @@ import {
 } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath, query, setQuery } from "../core/navigation.js";
+import { followValues } from "../core/values.js";
 import { HomeMap } from "../map/map.js";
 import { cards, facts, pinOf, price, title, unrecordedCuts } from "../ui/card.js";
 import { chip, segments, select, zipForm } from "../ui/controls.js";
@@ -265,6 +266,7 @@ export function show(page, zip) {
     { live: true },
   );
   const map = new HomeMap(page.signal);
+  const valued = followValues(page);
 
   /** @type {Update} */
   const update = async (changes) => {
@@ -315,7 +317,7 @@ export function show(page, zip) {
       ${panel("Monthly trends", isCount() ? loaded(trends, trendView) : trendView(all), trendMenu)}
       <div class="columns">${panel("Price distribution", distribution(report))}
         ${panel("Recent price cuts", cuts.length ? cutsView() : loaded(reductions, cutsView))}</div>
-      ${listings(report, map, update)}`;
+      ${listings({ ...report, hits: valued(report.hits) }, map, update)}`;
   }
 
   // An invalid or forbidden ZIP would fail the stream that all tabs share.

@@ -17,6 +17,7 @@ import { html, nothing, repeat } from "../core/html.js";
 import { bestFirst, gapLabel, gapOf, gapText, isGap } from "../core/leads.js";
 import { query, setQuery } from "../core/navigation.js";
 import { watchRelistings } from "../core/relistings.js";
+import { estimatesOf } from "../core/values.js";
 import { continueVisit, isUnseen, isVisitKnown, recordDisplayed } from "../core/visit.js";
 import { HomeMap } from "../map/map.js";
 import { pinOf, preview } from "../ui/card.js";
@@ -33,7 +34,6 @@ import {
 import { addingPlaces, placeBox } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
 import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
-import { estimatesOf } from "../ui/search-export.js";
 import { sorted, sorting } from "../ui/sorting.js";
 import { empty, failure, loaded, notEnabled, ownDataNotice, toast } from "../ui/states.js";
 import { enableShortcuts } from "../ui/triage.js";

@@ -9,6 +9,7 @@ import { html, nothing } from "../core/html.js";
 import { listingPath, valuationPath } from "../core/navigation.js";
 import { sharedLinks } from "../core/shares.js";
 import { PLANS } from "../core/terms.js";
+import { followValues } from "../core/values.js";
 import { card, title } from "../ui/card.js";
 import { openDialog } from "../ui/dialog.js";
 import { editFavouritesAlert } from "../ui/favourites-alert.js";
@@ -143,13 +144,17 @@ const emailView = ({ subject, at, to, result, text }) => html`<details class="em
   <summary>${subject} <small>${joined([time(at), to, result !== "sent" && result])}</small></summary>
   <p class="remarks">${text}</p></details>`;
 
-/** @param {{id: string, home: Card | null}[]} all */
-function favouritesView(all) {
+/**
+ * @param {{id: string, home: Card | null}[]} all
+ * @param {(homes: Card[]) => Card[]} addValues
+ */
+function favouritesView(all, addValues) {
+  const valued = addValues(all.flatMap(({ home }) => home ?? []));
   const items = all
     .filter(({ id }) => favourites.includes(id))
     .map(({ id, home }) =>
       home
-        ? card(home)
+        ? card(valued.find((one) => one.id === home.id) ?? home)
         : html`<div class="card"><b>No longer listed</b><p class="note">Listing ${id}</p>
         <button @click=${() => toggleFavourite(id).catch(toast)}>Remove</button></div>`,
     );
@@ -222,6 +227,7 @@ export function show(page) {
     );
   });
 
+  const addValues = followValues(page);
   page.topics = () => ({ ids: favourites });
   page.view = () => {
     const searchList = loaded(saved, ({ searches }) =>
@@ -240,7 +246,7 @@ export function show(page) {
       <div class="heading"><h1>Saved</h1>${about.comps ? html`<a class="button" href="/home">Value a home</a>` : nothing}</div>
       <div class="columns">${panel("Searches", searchList)}${panel("Recent emails", emailList)}</div>
       <div class="heading"><h2>Favourites <small>(your shortlist)</small></h2>${isFollowed ? nothing : follow}</div>
-      ${loaded(homes, favouritesView)}
+      ${loaded(homes, (all) => favouritesView(all, addValues))}
       ${loaded(annotated, ownWork)}
       ${about.sign_in ? panel("Account", accountView()) : nothing}</div>`;
   };

@@ -7,6 +7,7 @@ import { plural } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { navigate, query, setQuery } from "../core/navigation.js";
 import { DEALS } from "../core/understand.js";
+import { estimatesOf } from "../core/values.js";
 import { clusterPins, corners, readClusters } from "../map/clusters.js";
 import { HomeMap } from "../map/map.js";
 import { cards, pinOf } from "../ui/card.js";
@@ -17,7 +18,7 @@ import { applyText } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
 import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
 import { SearchBox } from "../ui/search-box.js";
-import { estimatesOf, exportSearch } from "../ui/search-export.js";
+import { exportSearch } from "../ui/search-export.js";
 import { empty, loaded, toast } from "../ui/states.js";
 import { show as showMarkets } from "./markets.js";
 

@@ -1,14 +1,18 @@
-// Lets an administrator turn on street maps and photos, and says what each reveals to whom.
+// Lets an administrator enter the firm's rents, and turn on street maps and photos. It says what
+// those two reveal to whom.
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
 import { html, inputOf, nothing, submitted } from "../core/html.js";
 import { query } from "../core/navigation.js";
+import { rentTerm } from "../core/rent-table.js";
+import { RENT_TABLE } from "../core/terms.js";
 import { adminTabs } from "../ui/admin-tabs.js";
 import { checkbox } from "../ui/controls.js";
 import { panel } from "../ui/layout.js";
+import { rentField } from "../ui/rent-field.js";
 import { failure, loaded, notEnabled } from "../ui/states.js";
 
-/** @typedef {{streets: Streets | null, photos: boolean, fixed_by: string[]}} Settings */
+/** @typedef {{streets: Streets | null, photos: boolean, rent_table: string, fixed_by: string[]}} Settings */
 
 const OPENSTREETMAP = "https://tile.openstreetmap.org/{z}/{x}/{y}.png";
 
@@ -41,6 +45,11 @@ const photoFields = ({ photos }) => html`${checkbox("photos", "on", "Show listin
   <p class="note">Check that your feed’s licence permits linking to its photos. Only photos with an
     https:// address load. This setting adds no photos to emails.</p>`;
 
+/** @param {Settings} settings */
+const rentFields = ({ rent_table: table }) => html`${rentField(table)}
+  <p class="note">Every member’s cash flow uses these rents where a listing states none, on pages and in
+    the emails of saved strategies. A member who enters a table uses that one instead.</p>`;
+
 /** @type {(fields: FormData, stored: Settings) => object} What a flag decides stays as stored. */
 const chosen = (fields, stored) => {
   const [tiles, attribution] = ["tiles", "attribution"].map((name) => `${fields.get(name)}`.trim());
@@ -48,6 +57,7 @@ const chosen = (fields, stored) => {
   return {
     streets: stored.fixed_by.includes("--tiles") ? stored.streets : streets,
     photos: stored.fixed_by.includes("--pictures") ? stored.photos : fields.has("photos"),
+    rent_table: rentTerm(`${fields.get(RENT_TABLE)}`),
   };
 };
 
@@ -72,8 +82,9 @@ export function show(page) {
 
   /** @type {(event: Event, stored: Settings) => Promise<void>} */
   const save = async (event, stored) => {
-    const body = JSON.stringify(chosen(submitted(event), stored));
+    const fields = submitted(event);
     try {
+      const body = JSON.stringify(chosen(fields, stored));
       await request("/api/settings", { method: "PUT", body });
       // Only a new document has a security policy that admits the tile server.
       location.assign("/settings?saved");
@@ -91,6 +102,7 @@ export function show(page) {
     return html`<form class="stack" @submit=${(/** @type {Event} */ event) => save(event, stored)}>
       ${panel("Street maps", unlessFixed("--tiles", streetFields(stored, tiles, onInput)))}
       ${panel("Photos", unlessFixed("--pictures", photoFields(stored)))}
+      ${panel("The firm’s rents", rentFields(stored))}
       ${failure(refusal)}<div class="row"><button class="primary">Save settings</button></div></form>`;
   }
 

@@ -13,8 +13,9 @@ import {
   shortMoney,
 } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
-import { gapText } from "../core/leads.js";
+import { gapText, isGap } from "../core/leads.js";
 import { listingPath, withShare } from "../core/navigation.js";
+import { withValues } from "../core/values.js";
 import { icon } from "./icons.js";
 import { badge } from "./layout.js";
 import { toast } from "./states.js";
@@ -142,14 +143,21 @@ function highlighter({ highlights = [] }) {
   return { mark, excerpt };
 }
 
-/** @param {Estimate} valuation */
-function estimateLine(valuation) {
-  const { value, card } = valuation;
-  const gap = card.listing.Price?.label === "Asking price" ? value?.discount : null;
-  return html`<p class="estimate">Estimate ${money(value?.price)}
-    <small>${gap == null ? "market value" : `asks ${gapText(gap).toLowerCase()}`}</small>
-    ${leadBadges(valuation)} ${caveatBadges(valuation)} ${ownEstimate(valuation)}</p>`;
+/** @type {(value: MarketValue, asks?: boolean) => unknown} States a value, after any gap to it. */
+export const valueLine = ({ price, discount: gap }, asks = true) =>
+  gap == null || !asks
+    ? html`Market value ${money(price)}`
+    : html`<strong class=${isGap(gap) ? "discount" : ""}>${gapText(gap)}</strong> <small>${money(price)}</small>`;
+
+/** @param {Card} home A gap belongs to the asking price that was valued. */
+function worth({ valuation, listing: { Price: price } }) {
+  const asks = price?.label === "Asking price" && price.amount === valuation?.asking_price;
+  return valuation?.value ? valueLine(valuation.value, asks) : nothing;
 }
+
+/** @type {(home: Card, valuation: Estimate) => unknown} */
+const estimateLine = (home, valuation) => html`<p class="estimate">${worth(home)}
+  ${leadBadges(valuation)} ${caveatBadges(valuation)} ${ownEstimate(valuation)}</p>`;
 
 /** @type {(home: Card, controls?: unknown) => unknown} */
 export const card = (home, controls = actions(home)) => {
@@ -163,7 +171,7 @@ export const card = (home, controls = actions(home)) => {
   ];
   return html`<article class="card" data-home=${home.id}>${picture(listing.Pictures[0])}
     <div class="card-top">${price(home)}${controls}</div>
-    <p class="facts">${facts(home)}</p>${home.valuation && estimateLine(home.valuation)}
+    ${home.valuation && estimateLine(home, home.valuation)}<p class="facts">${facts(home)}</p>
     <a class="cover" href=${listingPath(home.id)}>${mark(home.street ? home.address : title(home))}</a>
     ${excerpt(listing.PublicRemarks)}<p class="note">${joined(details)}</p>
     <div class="badges">${badges(home)}
@@ -185,7 +193,7 @@ export const listingLink = (id, name) =>
 
 /** @param {Card} home */
 export function preview(home) {
-  const body = html`${picture(home.listing.Pictures[0])}<b>${home.listing.Price?.text}</b><span>${facts(home)}</span>`;
+  const body = html`${picture(home.listing.Pictures[0])}<b>${home.listing.Price?.text}</b>${home.valuation && html`<span>${worth(home)}</span>`}<span>${facts(home)}</span>`;
   return isGuest()
     ? html`<div class="preview">${body}${title(home)}</div>`
     : html`<a class="preview" href=${listingPath(home.id)}>${body}<u>${title(home)}</u></a>`;
@@ -206,7 +214,7 @@ export function pinOf(home) {
       at: [latitude, longitude],
       label,
       name: title(home),
-      popup: () => preview(home),
+      popup: () => withValues([home]).then(([valued]) => preview(valued)),
     },
   ];
 }

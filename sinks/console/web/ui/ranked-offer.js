@@ -8,8 +8,8 @@ import { capitalize, joined, money, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath, query, valuationPath } from "../core/navigation.js";
 import { breakEven, columnOf, neededDiscount, RENT_SOURCES } from "../core/offer.js";
-import { RATES, RENT_TABLE } from "../core/terms.js";
-import { actions, cutBadge, facts, locality, picture, price, title } from "./card.js";
+import { FIRMS_RENTS, RATES, RENT_TABLE } from "../core/terms.js";
+import { actions, cutBadge, facts, locality, picture, price, title, valueLine } from "./card.js";
 import { badge } from "./layout.js";
 import { verdict } from "./offer-result.js";
 import { annotations, triageButtons } from "./triage.js";
@@ -67,7 +67,7 @@ function historyBadges(home, total) {
 
 /** @type {(row: Row, at: number, terms: URLSearchParams) => unknown} */
 export const offerCard = (
-  { id, home, offer, activity, doubts, asking_price: asking },
+  { id, home, offer, activity, doubts, asking_price: asking, market_value: value },
   at,
   terms,
 ) => {
@@ -77,14 +77,15 @@ export const offerCard = (
   // The valuation would otherwise add the defaults that this ranking has not used.
   for (const name of [...RATES, RENT_TABLE])
     if (offerDefaults().has(name) && !terms.has(name))
-      edits.set(name, name === RENT_TABLE ? "" : "0");
+      edits.set(name, name === RENT_TABLE ? FIRMS_RENTS : "0");
   const advice = `${neededDiscount(offer)} ${breakEven(offer)}`.trim();
   return html`<article class="card opportunity" data-home=${id}>
     <div class="card-top"><div class="numbered"><span class="rank">${rankOf(offer, at)}</span><div>
       <h2><a class="cover" href=${withEdits(valuationPath(id), edits)}>${title(home)}</a></h2>
       <p class="note"><span>${joined([locality(home), home.listing.ListOfficeName])}</span>
         <span>${facts(home)}</span></p></div></div>${actions(home, false)}</div>
-    <div class="pictured"><div>${verdict(offer)}
+    <div class="pictured"><div>${value ? html`<p>${valueLine(value)} <small>${offer.figures?.after_repair ? "before repair" : ""}</small></p>` : nothing}
+      ${verdict(offer)}
       <p class="note basis">Asking ${price(home)} ${offer.figures ? "·" : ""} ${basis(offer, asking)}</p>
       ${advice ? html`<p class="note">${advice}</p>` : nothing}</div>
       ${picture(home.listing.Pictures[0])}</div>
@@ -121,7 +122,12 @@ export function exportOffers(rows) {
   const lines = rows.map((row) => [
     ...Object.values(COLUMNS).map((value) => value(row)),
     ...figures.map((name) => row.offer.figures?.[name]),
+    row.market_value?.price,
+    row.market_value?.discount,
   ]);
   const headers = figures.map((name) => columnOf(rows[0].offer.plan, name));
-  downloadCsv("strategy.csv", [[...Object.keys(COLUMNS), ...headers], ...lines]);
+  downloadCsv("strategy.csv", [
+    [...Object.keys(COLUMNS), ...headers, "market_value", "gap_to_value"],
+    ...lines,
+  ]);
 }

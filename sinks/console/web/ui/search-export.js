@@ -1,10 +1,9 @@
 // Exports the results of a search.
-import { about } from "../core/account.js";
 import { readPages } from "../core/api.js";
 import { downloadCsv } from "../core/csv.js";
-import { readEstimates } from "../core/estimates.js";
 import { number, plural } from "../core/format.js";
 import { listingPath } from "../core/navigation.js";
+import { estimatesOf } from "../core/values.js";
 import { toast } from "./states.js";
 
 const ROWS_MAX = 2000;
@@ -30,21 +29,6 @@ const COLUMNS = {
   url: (home) => location.origin + listingPath(home.id),
   suspect_words: ({ valuation }) => valuation?.suspect_words?.join(", "),
   value: ({ valuation }) => valuation?.value?.price,
-};
-
-/**
- * Values the homes for sale. A sold one would need a model of its own for its closing date.
- * @type {(homes: Card[], signal: AbortSignal) => Promise<Map<string, Estimate>>}
- */
-export const estimatesOf = (homes, signal) => {
-  const offers = homes.filter(
-    ({ listing }) =>
-      about.comps && listing.Market === "sale" && listing.StandardStatus !== "Closed",
-  );
-  return readEstimates(
-    offers.map(({ id }) => id),
-    signal,
-  );
 };
 
 /** @type {(params: string, signal: AbortSignal) => Promise<void>} */

@@ -1,6 +1,8 @@
 // The dialog in which a user states the assumptions and targets of a strategy.
+import { about } from "../core/account.js";
 import { changeDefaults } from "../core/defaults.js";
 import { hasEntries } from "../core/entries.js";
+import { plural } from "../core/format.js";
 import { html, inputOf, nothing } from "../core/html.js";
 import { query } from "../core/navigation.js";
 import { rentLines, rentTerm } from "../core/rent-table.js";
@@ -8,6 +10,7 @@ import { PRESETS, REQUIRED, strategyFields, TARGETS } from "../core/strategy.js"
 import { FIELDS, HINTS, LOCAL_ESTIMATES, PLANS, RENT_TABLE, rangeOf } from "../core/terms.js";
 import { checkbox } from "./controls.js";
 import { openDialog } from "./dialog.js";
+import { rentField } from "./rent-field.js";
 import { toast } from "./states.js";
 
 /** @param {string} plan Returns buttons that fill the form, and leave its targets and rents. */
@@ -28,10 +31,15 @@ function presets(plan) {
 }
 
 /** @param {URLSearchParams} terms */
-const rentTable = (terms) => html`<label>Rent table ($/mo)<textarea name=${RENT_TABLE} rows="3"
-    placeholder="98103, 1500, 1900, 2400, 3100" .defaultValue=${rentLines(terms.get(RENT_TABLE))}></textarea></label>
-  <p class="note">Paste one line for each ZIP, with the rents of a studio, one bedroom and so on. A rent
-    that the listing states comes first, then this table, your rent by size and the estimate.</p>`;
+function rentTable(terms) {
+  const firms = rentLines(about.rent_table);
+  const offer = about.members ? "An administrator can set one for everyone under Settings." : "";
+  const source = firms
+    ? `Leave this empty to use the firm’s table of ${plural(firms.split("\n").length, "ZIP")}. Your own replaces it.`
+    : offer;
+  return html`${rentField(terms.get(RENT_TABLE), firms)}<p class="note">${source} A rent that the
+    listing states comes first, then the table, your rent by size and the estimate.</p>`;
+}
 
 /** @type {(plan: string, terms: URLSearchParams, update: import("./controls.js").Update) => void} */
 export const editStrategy = (plan, terms, update) => {
