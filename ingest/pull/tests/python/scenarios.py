@@ -344,6 +344,23 @@ def photos(stage: Stage) -> None:
     assert files() == []
 
 
+def finds_nothing(provider: Provider, url: str) -> bool:
+    """Waits for a whole poll of the puller at `url`, and returns whether it received no listing."""
+    bodies: list[bytes] = []
+
+    def keep(body: bytes) -> bytes:
+        bodies.append(body)
+        return body
+
+    def polls() -> int:
+        return int(re.findall(rb"(?m)^platbook_pull_polls_total (\d+)", get(f"{url}/metrics")[1])[0])
+
+    provider.edit = keep
+    before = polls()
+    wait_until("a whole poll has ended", lambda: polls() >= before + 2)
+    return not any(b"ListingKey" in body for body in bodies)
+
+
 def standby(stage: Stage) -> None:
     provider = Provider()
     provider.fill(20)
@@ -362,7 +379,9 @@ def standby(stage: Stage) -> None:
     doctor = stage.run("doctor", *monitors).stdout
     assert "pull-reso" not in doctor and "pull-0" not in doctor.partition("problem")[2], doctor
     stage.check_secrecy(*(get(f"{url}/metrics")[1] for _, url in pullers))
-    pullers[active()[0]][0].kill()
+    first = active()[0]
+    pullers[first][0].kill()
+    survivor = pullers[1 - first][1]
     provider.requests.clear()
     provider.put("L1", ListPrice=400_000)
     wait_until("the standby has taken over", is_current)
@@ -380,8 +399,7 @@ def standby(stage: Stage) -> None:
         provider.put(f"before-{data}")
         wait_until("the listing is stored", is_current)
         # A write that is still in flight would be retried into the new store.
-        provider.requests.clear()
-        wait_until("the position has passed it", lambda: len(provider.requests) >= 2)
+        wait_until("the position has passed it", lambda: finds_nothing(provider, survivor))
         node.kill()
         node.wait()
         node = stage.start_store(data)
