@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::http::Answer;
 use crate::ordering::Routers;
-use crate::rewind::store::{Store, get, request};
+use crate::rewind::store::{Listing, Store, get, request};
 
 const OLD_PRICE: u64 = 500_000;
 const NEW_PRICE: u64 = 450_000;
@@ -115,13 +115,6 @@ impl Listings {
             Story::PriceCut | Story::Relisted => vec![(self.zips[0].clone(), NEW_PRICE)],
         }
     }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Listing {
-    listing_key: String,
-    list_price: u64,
 }
 
 #[derive(Deserialize)]

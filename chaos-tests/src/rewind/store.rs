@@ -28,9 +28,9 @@ pub(super) struct ZipRead {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listing {
-    listing_key: String,
-    list_price: u64,
+pub(crate) struct Listing {
+    pub(crate) listing_key: String,
+    pub(crate) list_price: u64,
 }
 
 #[derive(Deserialize)]

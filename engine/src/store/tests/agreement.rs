@@ -8,6 +8,7 @@ use platbook_protocol::row::Row;
 use super::*;
 use crate::internal::{comparison_page, due_comparison, expectation, suspects, tenures};
 use crate::store::MayWait;
+use crate::store::agreement::{DueComparison, decode, encode};
 
 impl Fixture {
     fn in_era(&mut self, (level, era): (u32, u32), clock: u64, op: Op<'_>) {
@@ -130,4 +131,13 @@ fn pages_of_any_size_visit_every_row_and_live_register_once() {
             assert!(f.shard.is_migrated().unwrap());
         }
     }
+}
+
+#[test]
+fn a_due_comparison_keeps_its_stored_form() {
+    let next = ComparisonCursor { slot: 7, key: b"ab".to_vec() };
+    let due = DueComparison { begun: TimeMs(9), next };
+    let stored = b"\x01\x06\0\0\0\x01\x09\x07\x02ab";
+    assert_eq!(encode(&due), stored);
+    assert_eq!(decode::<DueComparison>(stored), Ok(due));
 }
