@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use hyper::Method;
+use platbook_protocol::group::roster::SESSION_MS_MAX;
 use serde::Deserialize;
 
 use super::{Request, Routers, listing, read};
@@ -29,6 +30,25 @@ pub fn resolved_time(data: &str) -> Option<u64> {
     }
     let resolved: Resolved = serde_json::from_str(data).ok()?;
     resolved.shard.is_none().then_some(resolved.at)
+}
+
+/// Returns whether the status of a group lists a dead member that should be gone.
+///
+/// A clock error that is shorter than the longest session gives an expiry that a live member could
+/// have too, so such a session runs out by itself.
+fn has_overdue_member(group: &str) -> Result<bool, String> {
+    #[derive(Deserialize)]
+    struct Group {
+        members: Vec<Member>,
+    }
+    #[derive(Deserialize)]
+    struct Member {
+        member: String,
+        until: u64,
+    }
+    let Group { members } = serde_json::from_str(group).map_err(|error| error.to_string())?;
+    let plausible = now_ms() + TIME_ERROR_MS_MAX..=now_ms() + u64::from(SESSION_MS_MAX);
+    Ok(members.iter().any(|one| one.member.starts_with("dead-") && !plausible.contains(&one.until)))
 }
 
 /// Returns a send time that is certain to follow every write so far.
@@ -118,7 +138,7 @@ impl Stamped {
 
     async fn check_once(&mut self, routers: &impl Routers, price: u64) -> Result<(), String> {
         let group = self.join(routers, "live").await.ok_or("the group is unavailable")?;
-        if group.contains("dead-") {
+        if has_overdue_member(&group)? {
             return Err(format!("a dead member stays in its group: {group}"));
         }
         let repair = Request::new(Method::POST, "/v1/cluster/repair-clock".into(), String::new());
