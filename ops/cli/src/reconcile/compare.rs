@@ -222,6 +222,10 @@ impl Comparison {
         };
         if sides.is_equal() && withheld.is_none() {
             self.equal += 1;
+            // The store keeps both rows of a doubtful listing until it is written again.
+            if let Some(digest) = digest.filter(|_| args.apply && sides.is_stored_twice) {
+                self.write.insert(hash(digest), false);
+            }
             return None;
         }
         match withheld {

@@ -89,7 +89,7 @@ pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
     if stored_twice.count > 0 {
         notes.push(format!(
             "warning: {} listings {} were read in several ZIPs; unless they have just moved, run \
-             `platbook cluster verify`, which removes the wrong rows",
+             `platbook cluster verify`, and then reconcile with --apply, which sends them again",
             stored_twice.count,
             stored_twice.examples()
         ));

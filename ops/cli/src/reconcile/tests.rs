@@ -283,3 +283,22 @@ fn apply_never_deletes_or_shrinks_a_listing_that_its_source_still_has() {
     let intact = (0..SEEDS).filter(|seed| check(*seed, dir.path())).count() as u64;
     assert!(intact > SEEDS / 8, "only {intact} copies had to be applied in full");
 }
+
+#[test]
+fn apply_sends_a_listing_again_that_is_stored_in_two_zips() {
+    let row = |id, zip| json!({"ListingKey": id, "PostalCode": zip, "ListPrice": 500_000});
+    let rows = [row("a", "98101"), row("b", "98101"), row("b", "98102")].map(|it| it.to_string());
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("copy.ndjson");
+    std::fs::write(&file, rows[..2].join("\n")).unwrap();
+    let args = Command::parse_from(["reconcile", "--apply", file.to_str().unwrap()]).args;
+    let (parser, memory) = (platbook_listing::parser(), || Spill::Memory(Vec::new()));
+    let holds = |listings: &[&Listing<'_>]| Ok(vec![false; listings.len()]);
+    let copy = read_copy(&args, &parser, &holds, memory(), &mut Screen::new()).unwrap();
+    let mut reader = StoreReader::new(memory());
+    rows.iter().for_each(|row| reader.add(&args, &parser, &copy, row.as_bytes()).unwrap());
+    let found = compare::compare(&args, &copy, reader, memory(), |_| Ok(())).unwrap();
+    let resent = listing(&parser, rows[1].as_bytes()).unwrap().digest();
+    assert_eq!((found.equal, found.stored_twice.count), (2, 1));
+    assert_eq!(Vec::from_iter(found.write.into_keys()), [super::repair::hash(resent)]);
+}
