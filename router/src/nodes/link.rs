@@ -38,6 +38,8 @@ const PING_INTERVAL_MS: u64 = 500;
 /// Time to wait for a ping response before closing the connection. Calls to a hung node fail over
 /// after this timeout plus the ping interval, by which time its shards have new leaders.
 const PING_TIMEOUT_MS: u64 = 1_000;
+/// A probe exceeds a jumbo frame, so that it fails on a path which loses only full packets.
+const PROBE_BYTES: usize = 10_000;
 /// Delay between attempts to connect with renewed certificates.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum HTTP/2 frame size, large enough that a scan needs few frames.
@@ -369,8 +371,10 @@ pub(super) async fn probe(
     mut sender: Sender,
     driver: Driver,
 ) -> Result<(Sender, Driver), String> {
-    let request = Request::get(format!("http://{address}/healthz")).body(Full::default());
-    let request = request.map_err(|error| error.to_string())?;
+    // Header compression does not shorten this letter.
+    let padding = "X".repeat(PROBE_BYTES);
+    let request = Request::get(format!("http://{address}/healthz")).header("padding", padding);
+    let request = request.body(Full::default()).map_err(|error| error.to_string())?;
     sender.send_request(request).await.map_err(|error| describe(&error))?;
     Ok((sender, driver))
 }
@@ -427,69 +431,4 @@ fn describe(error: &dyn std::error::Error) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use hyper::server::conn::http2::Builder;
-    use hyper::service::service_fn;
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    impl Link {
-        /// Starts a link that only connects directly.
-        pub(crate) fn start(address: &str, dialer: Dialer) -> Link {
-            Link::with_relays(address, dialer, Relays::new())
-        }
-    }
-
-    async fn call(link: &Link) -> Result<Response<Incoming>, LinkError> {
-        let request = Request::post("http://node/rpc/map").body(Full::default()).unwrap();
-        link.send(Traffic::Calls, request, Instant::now() + Duration::from_secs(60)).await
-    }
-
-    #[tokio::test]
-    async fn a_hung_node_gets_no_further_call_until_it_answers() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let link = Link::start(&listener.local_addr().unwrap().to_string(), Dialer::default());
-        let _first = listener.accept().await.unwrap();
-        assert!(matches!(call(&link).await, Err(LinkError::Broken { .. })));
-
-        // The router has completed its handshake when its first bytes arrive.
-        let (second, _) = listener.accept().await.unwrap();
-        second.peek(&mut [0]).await.unwrap();
-        let error = call(&link).await.expect_err("the node is still hung");
-        assert!(matches!(error, LinkError::NotSent { .. }), "{error}");
-
-        drop(second);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let answer = |_| async { Ok::<_, Infallible>(Response::<Full<Bytes>>::default()) };
-                let server = Builder::new(TokioExecutor::new());
-                tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(answer)));
-            }
-        });
-        link.calls.clone().wait_for(|state| matches!(state, State::Up(_))).await.unwrap();
-        assert!(call(&link).await.is_ok());
-    }
-
-    #[tokio::test]
-    async fn the_backoff_grows_while_connections_are_closed_at_once() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let began = Instant::now();
-        let _link = Link::start(&listener.local_addr().unwrap().to_string(), Dialer::default());
-        for _ in 0..6 {
-            drop(listener.accept().await.unwrap());
-        }
-        // Five pauses take at least 275 ms if they grow, and at most 100 ms otherwise.
-        assert!(began.elapsed() >= PAUSE_MAX, "{:?}", began.elapsed());
-    }
-
-    #[tokio::test]
-    async fn a_request_to_a_dead_node_is_known_not_to_be_sent() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        drop(listener);
-        let link = Link::start(&address, Dialer::default());
-        let error = call(&link).await.expect_err("the port is closed");
-        assert!(matches!(error, LinkError::NotSent { .. }), "{error}");
-    }
-}
+mod tests;
