@@ -68,13 +68,23 @@ impl Health {
                 self.problems.push(format!("node {id} did not report the lag of its replicas"));
             }
         }
+        for (node, progress) in &mut by_node {
+            let deposed = map.shards.iter().filter(|shard| is_outdated(shard, *node, reports));
+            for replica in deposed.flat_map(|shard| &shard.replicas) {
+                progress.followers.remove(&replica.id);
+            }
+        }
         let assessed = assess_replicas(map, &by_node);
         // An unreachable node or an unavailable shard is reported once, not for each replica.
         let is_unexplained = |one: &&AssessedReplica| {
             by_node.contains_key(&one.replica.node) && !self.unavailable.contains(&one.shard.0)
         };
         let describe = |one: &AssessedReplica| {
-            let leads = running(&one.replica, reports).is_some_and(|it| it.role == "leader");
+            let is_deposed = |shard: &Shard| {
+                shard.id == one.shard && is_outdated(shard, one.replica.node, reports)
+            };
+            let leads = running(&one.replica, reports).is_some_and(|it| it.role == "leader")
+                && !map.shards.iter().any(is_deposed);
             if leads && one.falls_short && one.progress.state == ReplicaState::Disconnected {
                 return Some(format!("the leader of shard {} lacks a current majority", one.shard));
             }
@@ -158,6 +168,15 @@ impl Health {
     }
 }
 
+/// Returns whether a shard has a leader in a later term than `node` knows. A leader whose disk
+/// hangs cannot record that, and still reports its former followers as disconnected.
+fn is_outdated(shard: &Shard, node: NodeId, reports: &NodeReports) -> bool {
+    let own = shard.replicas.iter().find(|replica| replica.node == node);
+    let Some(own) = own.and_then(|replica| running(replica, reports)) else { return false };
+    let mut all = shard.replicas.iter().filter_map(|replica| running(replica, reports));
+    all.any(|other| other.role == "leader" && other.term > own.term)
+}
+
 /// Infers the progress of a node of an earlier release from the applied indexes of all nodes.
 fn progress_by_indexes(node: &NodeStatus, reports: &NodeReports) -> NodeProgress {
     let infer = |own: &ReplicaStatus| {
@@ -215,6 +234,15 @@ mod tests {
 
     /// Assesses three nodes that report no progress. Shard 1 on node 3 is at `applied`, of 586.
     fn problems(applied: u64, earlier_releases: &[u64]) -> Vec<String> {
+        let (map, reports) = cluster(applied);
+        let earlier_releases = earlier_releases.iter().copied().map(NodeId).collect();
+        let progress = ProgressReports { earlier_releases, ..ProgressReports::default() };
+        let mut health = Health::assess(&map, &reports);
+        health.assess_progress(&map, &reports, progress);
+        health.problems
+    }
+
+    fn cluster(applied: u64) -> (ShardMap, NodeReports) {
         let node = |id| Node { id: NodeId(id), address: id.to_string(), zone: String::new() };
         let map = ShardMap::initial(ClusterId(1), (1..=3).map(node).collect(), 1);
         let replica = |shard: &Shard, node: NodeId| ReplicaStatus {
@@ -239,11 +267,31 @@ mod tests {
             damage: None,
         };
         let reports = (1..=3).map(NodeId).map(|id| (id, Ok(status(id)))).collect();
-        let earlier_releases = earlier_releases.iter().copied().map(NodeId).collect();
-        let progress = ProgressReports { earlier_releases, ..ProgressReports::default() };
-        let mut health = Health::assess(&map, &reports);
+        (map, reports)
+    }
+
+    #[test]
+    fn a_deposed_leader_does_not_discredit_its_successor() {
+        let (map, mut reports) = cluster(586);
+        for replica in &mut reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().replicas {
+            (replica.role, replica.term) = ("leader".to_string(), 2);
+        }
+        let mut progress = ProgressReports::default();
+        for (id, status) in &reports {
+            let mut report = progress_by_indexes(status.as_ref().unwrap(), &reports);
+            if *id == NodeId(1) {
+                report.own.values_mut().for_each(|own| own.state = ReplicaState::Disconnected);
+                let lost = *report.own.values().next().unwrap();
+                let all = map.shards.iter().flat_map(|shard| &shard.replicas);
+                report.followers = all.map(|replica| (replica.id, lost)).collect();
+            }
+            progress.by_node.insert(*id, report);
+        }
+        let mut health = Health::default();
         health.assess_progress(&map, &reports, progress);
-        health.problems
+        let behind =
+            |id| format!("shard {id} is behind on node 1: it has no contact with a leader");
+        assert_eq!(health.problems, [0, 1].map(behind));
     }
 
     #[test]
