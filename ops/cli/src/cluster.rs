@@ -385,9 +385,13 @@ async fn compare(admin: &Admin, only: Option<ShardId>) -> anyhow::Result<()> {
         );
         slow_before = slow;
         if from.elapsed() > VERIFY_TIMEOUT {
+            let remedy = match status.problems.as_slice() {
+                [] => "check `platbook cluster status` and retry under less write load".into(),
+                problems => problems.join("; "),
+            };
             bail!(
                 "cannot verify shards {}: their replicas never reported the same applied index; \
-                 check `platbook cluster status` and retry under less write load",
+                 {remedy}",
                 waiting.join(", ")
             );
         }

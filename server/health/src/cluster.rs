@@ -7,6 +7,8 @@ use crate::Severity::{Outage, Problem, Warning};
 use crate::{Check, Finding};
 
 pub(crate) const CORRECT_CLOCK: &str = "Correct the clock and check NTP. No restart is needed.";
+const REPAIR_TIMES: &str = "Correct any wrong clock, run `platbook cluster repair-clock`, and then \
+                            retry the refused messages and reconcile.";
 pub(crate) const REPLICAS_MISSING: &str = "Replicas missing";
 const START_NODES: &str = "Start the stopped nodes or repair the network. If a majority is lost \
                            permanently, follow the disaster recovery guide.";
@@ -125,6 +127,8 @@ fn reported(sentence: &str) -> Finding {
         Problem.of(Check::Cluster, cause, AWAIT_REPLICAS)
     } else if sentence.contains(" cannot reach ") {
         Problem.of(Check::Cluster, cause, REPAIR_LINK)
+    } else if sentence.contains("repair-clock") {
+        Problem.of(Check::Clocks, cause, REPAIR_TIMES)
     } else if sentence.contains("clock ") {
         Problem.of(Check::Clocks, cause, CORRECT_CLOCK)
     } else if sentence.contains(" hung disk: ") {
