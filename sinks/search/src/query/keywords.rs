@@ -3,7 +3,7 @@
 //! A structured field decides whenever the listing has one. Otherwise a mention in the description
 //! counts, so `pool` finds "two pools" but neither "no pool" nor a listing whose flag is false.
 
-use platbook_criteria::key;
+use platbook_criteria::{Measure, key};
 use platbook_listing::internal::OFF_THE_MARKET;
 use platbook_listing::{Feature, Status};
 
@@ -151,6 +151,12 @@ impl Parser<'_> {
             Meaning::Range(label, of, min, max) => {
                 let implied =
                     mentioned(patterns).and(Condition::range(of, Some(0), None).negated());
+                // A cut after a rise can leave the price above the first one.
+                let implied = if of == Measure::PriceCut {
+                    implied.or(Tag::History.is("1"))
+                } else {
+                    implied
+                };
                 let term = range_term(of, min, max).map(|stated| stated.or(implied));
                 Term { label: label.to_string(), ..term }
             }

@@ -18,7 +18,7 @@ async fn filled_store(dir: &Path) -> Cluster {
     let pulled = json!({
         "ListingKey": "pulled", "ListingId": "ACT1354500", "MlgCanView": true, "ListPrice": 1,
         "@platbook.source": "north-2", "Status": "Active", "DaysOnMarket": 14,
-        "@platbook.history": {"first_price": 2, "cuts": 1, "returns": 1},
+        "@platbook.history": {"first_price": 1, "cuts": 1, "returns": 1},
     });
     let loaded = http::post(&cluster.router_address, "/v1/listings", &[], pulled.to_string()).await;
     assert_eq!(loaded.expect("a response").json()["applied"], 1);
