@@ -177,6 +177,10 @@ impl Terms {
             Figures::Resale(resale) => resale.return_on_cost,
             // Without a down payment, there may be no cash to measure a return against.
             Figures::Rental(rental) if self.get(Term::Down) == Some(0.0) => Some(rental.net_yield),
+            // Repairs would dilute a loss on the cash, whereas the loan depends only on the price.
+            Figures::Rental(rental) if rental.cash_flow < 0 && rental.loan > 0 => {
+                Some(12.0 * rental.cash_flow as f64 / rental.loan as f64)
+            }
             Figures::Rental(rental) => rental.cash_on_cash,
             Figures::Home(home) => Some(-home.payment as f64),
         }

@@ -116,6 +116,16 @@ fn a_small_loss_on_a_small_home_is_not_the_best_investment() {
 }
 
 #[test]
+fn repairs_do_not_improve_the_rank_of_a_rental_that_loses_money() {
+    let query = format!("{RENTAL}&down=25&mortgage=7&repairs_per_sqft=50");
+    let terms = Terms::take(&mut pairs(&query)).unwrap().unwrap();
+    let merit = |home| terms.merit(&terms.apply(&home)).unwrap();
+    let ruin = merit(Inputs { needs_repair: true, rent: Some(2_450), ..HOME });
+    let sound = merit(Inputs { rent: Some(2_500), ..HOME });
+    assert!(ruin < sound && sound < 0.0, "{ruin} {sound}");
+}
+
+#[test]
 fn a_rent_comes_from_the_most_specific_source() {
     let occupied = Inputs { stated_rent: Some(2_800), ..HOME };
     let table = "rent_table=98103-900_02474-1500--2400&rent_per_sqft=2";
