@@ -94,6 +94,7 @@ impl App {
         let chosen = self.members.as_ref().map(Members::site_settings).unwrap_or_default();
         SiteSettings {
             streets: chosen.streets.filter(|_| !self.basemap.has_streets()),
+            last_streets: None,
             photos: chosen.photos || self.with_pictures,
         }
     }

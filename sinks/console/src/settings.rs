@@ -15,6 +15,9 @@ const PLACEHOLDERS: [&str; 6] = ["{z}", "{x}", "{y}", "{-y}", "{s}", "{r}"];
 #[serde(default)]
 pub(crate) struct SiteSettings {
     pub(crate) streets: Option<Streets>,
+    /// The last choice while streets are off, so that the form offers it instead of another server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_streets: Option<Streets>,
     /// Whether pages load pictures from the hosts named in listings.
     pub(crate) photos: bool,
 }

@@ -266,10 +266,11 @@ async fn change_settings(
     }
     // The rest of the URL may contain the firm's key.
     let tiles = streets.as_ref().and_then(Streets::origin);
-    let chosen = SiteSettings { streets, photos };
     let change = |roster: &mut Roster| {
         roster.check_administrator(settings, &actor)?;
-        roster.site = Some(chosen.clone());
+        let before = roster.site.take().unwrap_or_default();
+        let last_streets = before.streets.or(before.last_streets).filter(|_| streets.is_none());
+        roster.site = Some(SiteSettings { streets: streets.clone(), last_streets, photos });
         if let Some(table) = &rent_table {
             roster.rent_table.clone_from(table);
         }

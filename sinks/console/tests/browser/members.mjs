@@ -217,6 +217,7 @@ export function memberTests() {
       await owner.getByLabel(label).uncheck();
     await press(owner, "Save settings");
     await see(owner, "Saved. Other members");
+    await see(owner, /loads its maps from 127\.0\.0\.1/);
     await owner.goto(`${urls.firm}/listing/fixer`);
     await see(owner, "Turn on streets");
     assert.equal(await owner.locator(".gallery, img.leaflet-tile").count(), 0);

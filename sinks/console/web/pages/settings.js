@@ -12,7 +12,7 @@ import { panel } from "../ui/layout.js";
 import { rentField } from "../ui/rent-field.js";
 import { failure, loaded, notEnabled } from "../ui/states.js";
 
-/** @typedef {{streets: Streets | null, photos: boolean, rent_table: string, fixed_by: string[]}} Settings */
+/** @typedef {{streets: Streets | null, last_streets?: Streets, photos: boolean, rent_table: string, fixed_by: string[]}} Settings */
 
 const OPENSTREETMAP = "https://tile.openstreetmap.org/{z}/{x}/{y}.png";
 
@@ -23,16 +23,17 @@ const fixed = (flag) =>
   html`<p>This is always on, because the server is configured with <code>${flag}</code>.</p>`;
 
 /** @type {(settings: Settings, tiles: string, onInput: (event: Event) => void) => unknown} */
-const streetFields = ({ streets }, tiles, onInput) => {
+const streetFields = ({ streets, last_streets: last }, tiles, onInput) => {
+  const shown = streets ?? last;
   const host = tiles.split("/")[2]?.replace("{s}.", "") || "the tile server";
   return html`${checkbox("streets", "on", "Show streets on maps", streets !== null)}
     <p class="notice"><span>Each browser then loads its maps from <b>${host}</b>. That server learns the
       visitor’s IP address, this site’s address, and which areas the visitor looks at, closely enough to
       guess the homes that interest you. It receives no names, prices or notes. The same applies to
       readers of a shared report with a map, who can also see any key in the address below.</span></p>
-    <label>Tile address <input name="tiles" value=${streets?.tiles ?? OPENSTREETMAP} @input=${onInput}
+    <label>Tile address <input name="tiles" value=${shown?.tiles ?? OPENSTREETMAP} @input=${onInput}
       autocomplete="off" spellcheck="false"></label>
-    <label>Credit shown on maps <input name="attribution" maxlength="200" value=${streets?.attribution ?? ""}></label>
+    <label>Credit shown on maps <input name="attribution" maxlength="200" value=${shown?.attribution ?? ""}></label>
     <p class="note">OpenStreetMap’s server is for light use, and is credited automatically. For another
       provider, enter the address and the credit that it gives you.</p>`;
 };
@@ -98,7 +99,7 @@ export function show(page) {
   function view(stored) {
     /** @type {(flag: string, fields: unknown) => unknown} */
     const unlessFixed = (flag, fields) => (stored.fixed_by.includes(flag) ? fixed(flag) : fields);
-    const tiles = typed ?? stored.streets?.tiles ?? OPENSTREETMAP;
+    const tiles = typed ?? (stored.streets ?? stored.last_streets)?.tiles ?? OPENSTREETMAP;
     return html`<form class="stack" @submit=${(/** @type {Event} */ event) => save(event, stored)}>
       ${panel("Street maps", unlessFixed("--tiles", streetFields(stored, tiles, onInput)))}
       ${panel("Photos", unlessFixed("--pictures", photoFields(stored)))}
