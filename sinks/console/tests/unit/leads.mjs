@@ -44,6 +44,8 @@ describe("a lead", () => {
     assert.deepEqual(sides(lead(660_000, { comparables: comparables(750_000) })), ["for"]);
     assert.deepEqual(sides(lead(660_000, { comparables: comparables(650_000) })), ["against"]);
     assert.deepEqual(sides(lead(725_000, { comparables: comparables(790_000) })), ["neutral"]);
+    const weak = [{ ...comparables(750_000)[0], weak: true }];
+    assert.deepEqual(sides(lead(660_000, { comparables: weak })), ["neutral"]);
     const ordinary = { kind: null, comparables: comparables(750_000) };
     assert.deepEqual(sides(lead(660_000, ordinary)), ["neutral"]);
     const reasons = [

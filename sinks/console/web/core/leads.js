@@ -71,9 +71,11 @@ export const caveatReasons = ({ reasons, caveats = [] }) =>
 const topComparable = ({ comparables: [best] = [], basis, kind, value, asking_price: asking }) => {
   if (!best) return [];
   const price = `${basis === "sales" ? "sold for" : "asks"} ${shortMoney(best.price)}`;
-  const text = `Top comparable ${price} (${shortMoney(best.adjusted_price)} adjusted)`;
+  const adjusted = best.weak ? "after large adjustments" : "adjusted";
+  const text = `Top comparable ${price} (${shortMoney(best.adjusted_price)} ${adjusted})`;
   // The market value has already weighed the comparables, so one of them cannot overrule it.
-  const support = kind === "renovation" || isGap(value?.discount) ? "for" : "neutral";
+  const isLead = kind === "renovation" || isGap(value?.discount);
+  const support = isLead && !best.weak ? "for" : "neutral";
   const side = isGap(gapOf(asking, best.adjusted_price)) ? support : "against";
   return [{ kind: "comparable", text, side: kind ? side : "neutral" }];
 };

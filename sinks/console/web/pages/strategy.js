@@ -70,12 +70,14 @@ async function exportCsv(signal) {
 }
 
 /** @param {Awaited<ReturnType<typeof readOffers>>} found */
-function gaps({ incomplete, undecided, without_area: unmeasured, dismissed }) {
+function gaps({ incomplete, undecided, without_area: unmeasured, dismissed, rows }) {
+  const lacksTax = rows.some(({ offer }) => offer.unknown.includes("tax"));
   const text = [
     incomplete && `Listed last for an unknown cost or value: ${number(incomplete)}.`,
     undecided && `Left out for an unknown cost or value: ${number(undecided)}.`,
     unmeasured && `Of these, ${number(unmeasured)} cannot be valued without a living area.`,
     incomplete + undecided > unmeasured && "Fill the gaps under “Your numbers”.",
+    lacksTax && "A tax rate replaces the tax that a listing omits.",
     dismissed && `Dismissed and hidden: ${number(dismissed)}.`,
   ].filter(Boolean);
   return text.length ? html`<p class="note">${text.join(" ")}</p>` : nothing;
@@ -83,6 +85,9 @@ function gaps({ incomplete, undecided, without_area: unmeasured, dismissed }) {
 
 /** @param {Awaited<ReturnType<typeof readOffers>>} found */
 function margin({ meets_margin: count, rows }) {
+  const flows = rows.flatMap(({ offer }) => offer.figures?.cash_flow ?? []);
+  if (flows.length && flows.every((flow) => Number(flow) < 0))
+    return html`<p class="notice">Every home shown loses money each month at its asking price.</p>`;
   if (!rows.some(({ offer }) => offer.plan === "resale" && offer.figures)) return nothing;
   return count
     ? html`<p class="note">${plural(count, "home meets", "homes meet")} your margin.</p>`

@@ -79,8 +79,11 @@ const isNew = ({ listing, days_on_market: days }) =>
   listing.StandardStatus === "Active" && days != null && days < NEW_DAYS;
 
 /** @param {Card} home */
-export const cutBadge = (home) =>
-  home.price_cut ? badge(`Price cut ${shortMoney(home.price_cut)}`, "warn") : nothing;
+export const cutBadge = (home) => {
+  if (home.price_cut) return badge(`Price cut ${shortMoney(home.price_cut)}`, "warn");
+  // A cut after a rise can leave the price above the first one.
+  return home.cuts ? badge(plural(home.cuts, "price cut")) : nothing;
+};
 
 /** @param {Card[]} homes Homes for which the warehouse has a price cut. */
 export function unrecordedCuts(homes) {

@@ -61,7 +61,7 @@ function historyBadges(home, total) {
     isExamined && total.back_on_market && !isBack && "back on the market",
   ]);
   return html`${days == null ? nothing : badge(`${plural(days, "day")} listed`)}${cutBadge(home)}
-    ${cuts > (home.price_cut ? 1 : 0) ? badge(plural(cuts, "price cut")) : nothing}
+    ${cuts > 1 && home.price_cut ? badge(plural(cuts, "price cut")) : nothing}
     ${isBack ? badge("Back on the market") : nothing}${more ? badge(`In all: ${more}`) : nothing}`;
 }
 

@@ -14,6 +14,8 @@ export function renovationPanel(valuation) {
   const source = value.resales
     ? `what ${homes} fetched in ${plural(value.resales, "quick resale")} in this market`
     : "a default, because this market has too few quick resales";
+  const change = value.price - (repaired?.estimate ?? valuation.estimate ?? value.price);
+  const correction = `${change < 0 ? "lowered" : "raised"} by ${shortMoney(Math.abs(change))}`;
   const start = repaired
     ? `Comparables in good condition suggest ${shortMoney(repaired.estimate)}.`
     : `The listing states no need of work. Its comparables, below, suggest ${shortMoney(valuation.estimate)}.`;
@@ -29,8 +31,9 @@ export function renovationPanel(valuation) {
       <small>(80% range ${shortMoney(value.p10)}–${shortMoney(value.p90)}, before the cost of the work)</small>
       ${repaired?.confidence === "low" ? badge("Low confidence", "warn") : nothing}</p>
     ${budget ? html`<p>${budget}</p>` : nothing}
-    <p class="note">${start} That is corrected by ${source}. It assumes a renovation for resale, such
-      as investors make. Light work adds less.</p>${grid}`;
+    <p class="note">${start} That is ${correction}, according to ${source}. A lower asking price
+      lowers the result, because it usually means faults that the listing omits. It assumes a
+      renovation for resale, such as investors make. Light work adds less.</p>${grid}`;
   // A printed valuation may be read by the seller.
   return html`<div class="screen">${panel(repaired ? "After repair" : "If renovated", body)}</div>`;
 }

@@ -102,12 +102,14 @@ export async function saveSearch(filters, { events, omitted, mapArea, terms }) {
   const recipient = about.sign_in
     ? html`<p class="note">Emails go to ${about.email ?? "your verified address"}.</p>`
     : html`<label>Email <input name="email" type="email" autocomplete="email" value=${old?.email ?? ""} required></label>`;
+  const lacksTarget = terms && !TARGET_NAMES.some((name) => filters.has(name));
   openDialog({
     title: saveLabel(),
     action: "Save",
     submit: (fields) => save(filters, fields, old, terms),
     body: html`<div class="badges">${captions.map((text) => badge(text))}</div>
       ${omitted.length ? html`<p class="notice warn">Emails will not be filtered by: ${omitted.join(", ")}.</p>` : nothing}
+      ${lacksTarget ? html`<p class="notice warn">This strategy has no target, so emails cover every home, whatever it earns or costs. Set one under “Your numbers”, such as a minimum profit.</p>` : nothing}
       <label>Name <input name="name" required maxlength="60" pattern=".*[^ .].*"
         value=${old?.name ?? nameParts.slice(0, 3).join(", ").slice(0, 60)}></label>
       <fieldset><legend>Email me about</legend><div class="checks">
