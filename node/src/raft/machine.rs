@@ -68,7 +68,10 @@ impl Machine {
         };
         let mut durable = log.durable_index();
         let reached = durable.wait_for(|found| found.is_some_and(|found| found >= index)).await;
-        reached.map(|_| ()).map_err(|_| io::Error::other("the log was closed"))
+        let reached = *reached.map_err(|_| io::Error::other("the log was closed"))?;
+        // A large append is synced in parts, and its callback reports only the last.
+        self.observer.synced(reached.unwrap_or_default());
+        Ok(())
     }
 
     /// Reads the first entries of `committed`, which is not empty, with their commands. Reading a
