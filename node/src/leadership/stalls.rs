@@ -197,12 +197,14 @@ pub(super) async fn steady_nodes(node: &Node, map: &ShardMap) -> Vec<NodeId> {
 /// they share the tables, and would stall at their next write.
 async fn hand_over(node: &Node, map: &ShardMap, waits: &[(RaftGroup, Wait)]) {
     let due = waits.iter().filter(|(group, wait)| wait.should_hand_over() && group.keeps_lead());
-    if due.clone().next().is_none() {
+    // The filter no longer holds once a shard has been handed over.
+    let due = Vec::from_iter(due);
+    if due.is_empty() {
         return;
     }
     let willing = steady_nodes(node, map).await;
     let mut is_any = false;
-    for (group, wait) in due.clone() {
+    for (group, wait) in &due {
         if let Some(heir) = group.best_successor(&wait.heirs(&willing)) {
             is_any |= group.hand_over(heir).await.is_ok();
         }
@@ -210,7 +212,7 @@ async fn hand_over(node: &Node, map: &ShardMap, waits: &[(RaftGroup, Wait)]) {
     if !is_any {
         return;
     }
-    node.health().stalls().on_handover(due.map(|(group, _)| group.shard()).collect());
+    node.health().stalls().on_handover(due.iter().map(|(group, _)| group.shard()).collect());
     for shard in node.shards().all().iter().filter(|shard| shard.group().keeps_lead()) {
         if let Some(heir) = shard.group().best_successor(&willing) {
             // If this fails and the shard stalls too, it gets its own turn.
