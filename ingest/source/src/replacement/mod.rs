@@ -36,11 +36,6 @@ pub(crate) fn origins_differ(one: &Profile, other: &Profile) -> Option<bool> {
     by_prefix.or(differ(one.origin, other.origin)).or(differ(one.system, other.system))
 }
 
-/// Returns whether a record says enough about its source or its home to take part in a conflict.
-pub fn can_conflict(record: &Profile) -> bool {
-    record.origin != 0 || record.system != 0 || record.home.address != 0
-}
-
 /// Returns whether two records with the same key describe different homes.
 pub fn is_conflict(one: &Profile, other: &Profile) -> bool {
     let zips_differ = one.zip != 0 && other.zip != 0 && one.zip != other.zip;
