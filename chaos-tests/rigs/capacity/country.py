@@ -23,7 +23,6 @@ REGION_LISTINGS = 1_000_000
 # The ZIPs of each metro's larger cities, and its ZIPs in all. In the United States, two thirds of
 # the ZIPs are the only one of their city.
 METROS = [([24, 12, 5, 3, 2, 2], 130), ([6, 3, 2], 50), ([4, 2], 25)]
-REGION_ZIPS = sum(zips for _, zips in METROS)
 MARKET_DEGREES = 1.5
 # The offers come first. The other listings were sold in the last ten years, or left the market.
 OFFER_SHARE = 0.10
