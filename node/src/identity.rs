@@ -11,7 +11,6 @@
 //! Raft votes.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -20,6 +19,7 @@ use platbook_protocol::codec;
 use platbook_protocol::level::{Level, Levels};
 use platbook_protocol::map::{ClusterId, ShardMap};
 use platbook_protocol::{NodeId, ReplicaId};
+use platbook_server::internal::durable;
 
 use crate::error::NodeError;
 
@@ -275,15 +275,9 @@ impl DataDir {
 
     fn write_durably(&self, name: &str, bytes: &[u8]) -> Result<(), NodeError> {
         let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (path, new) = (self.path.join(name), self.path.join(format!("{name}.new")));
-        let write = || -> std::io::Result<()> {
-            let mut file = File::create(&new)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            fs::rename(&new, &path)?;
-            File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|source| NodeError::Io { what: "cannot write", path: path.clone(), source })
+        let path = self.path.join(name);
+        let written = durable::replace(&path, bytes, durable::SHARED);
+        written.map_err(|source| NodeError::Io { what: "cannot write", path, source })
     }
 }
 

@@ -35,6 +35,7 @@ mod clock;
 pub mod cluster_clock;
 mod connection;
 mod drained_body;
+mod durable;
 mod error;
 pub mod fuzz;
 #[doc(hidden)]

@@ -6,6 +6,7 @@ use anyhow::Context;
 use futures_util::FutureExt;
 use platbook_client::changes::{Change, ChangeOp, Changes, Event, Filter, FilterTransition, Start};
 use platbook_client::{ClientFlags, ShardId, Token, Zip};
+use platbook_server::internal::durable;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -178,9 +179,7 @@ fn save_position(args: &ChangesArgs, changes: &Changes, unsaved: &mut usize) -> 
     if std::mem::take(unsaved) == 0 {
         return Ok(());
     }
-    let new = path.with_extension("new");
-    let written = std::fs::write(&new, format!("{}\n", token.as_str()));
-    let saved = written.and_then(|()| std::fs::rename(&new, path));
+    let saved = durable::replace(path, format!("{}\n", token.as_str()).as_bytes(), durable::SHARED);
     saved.with_context(|| format!("cannot write {}", path.display()))
 }
 

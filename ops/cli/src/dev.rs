@@ -16,6 +16,7 @@ use hyper_util::rt::TokioExecutor;
 use platbook_ingest::{IngestConfig, ServeConfig, feed};
 use platbook_node::NodeConfig;
 use platbook_router::Config as RouterConfig;
+use platbook_server::internal::durable;
 use platbook_tls::{Role, Source};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -274,9 +275,7 @@ impl Addresses {
         let ingest = free.pop().context("finding a free port")?;
         let addresses = Addresses { nodes: free, ingest };
         ensure!(!addresses.nodes.is_empty(), "--nodes must be at least 1");
-        let new = path.with_extension("new");
-        std::fs::write(&new, serde_json::to_vec_pretty(&addresses)?)
-            .and_then(|()| std::fs::rename(&new, path))
+        durable::replace(path, &serde_json::to_vec_pretty(&addresses)?, durable::SHARED)
             .with_context(|| format!("writing {}", path.display()))?;
         Ok(addresses)
     }

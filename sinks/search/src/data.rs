@@ -4,8 +4,10 @@
 //! The file `rebuild` records a rebuild request, so that the request survives a restart.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
+
+use platbook_server::internal::durable;
 
 use crate::inventory::{Candidate, Generation, Inventory};
 
@@ -84,12 +86,7 @@ impl Data {
 
     /// Makes an index the live one and clears the rebuild request.
     pub(crate) fn promote(&self, name: &str) -> io::Result<()> {
-        let draft = self.path.join("current.new");
-        let mut file = File::create(&draft)?;
-        file.write_all(name.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&draft, self.path.join(CURRENT))?;
-        File::open(&self.path)?.sync_all()?;
+        durable::replace(&self.path.join(CURRENT), name.as_bytes(), durable::SHARED)?;
         if self.is_rebuild_requested() {
             fs::remove_file(self.path.join(REBUILD))?;
         }

@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use platbook_server::internal::durable;
 use platbook_tls::Pem;
 
 /// Writes the key, certificate and CA bundle of one process.
@@ -20,26 +21,26 @@ pub(super) fn save(dir: &Path, pem: &Pem) -> anyhow::Result<()> {
 /// Replaces each file atomically, one at a time. A process that reloads them in between keeps its
 /// old credentials until the key and certificate match.
 pub(crate) fn replace(dir: &Path, files: &[(&str, &[u8], u32)]) -> anyhow::Result<()> {
+    let draft = |name: &str| dir.join(format!(".{name}.new"));
+    let failed = |name: &str| format!("writing {}", dir.join(name).display());
+    create_dirs(dir)?;
     for (name, bytes, mode) in files {
-        let new = dir.join(format!(".{name}.new"));
-        // Remove any file left by an interrupted run.
-        let _ = fs::remove_file(&new);
-        create(&new, bytes, *mode)?;
+        durable::write_draft(&draft(name), bytes, *mode).with_context(|| failed(name))?;
     }
     for (name, ..) in files {
-        let path = dir.join(name);
-        fs::rename(dir.join(format!(".{name}.new")), &path)
-            .with_context(|| format!("writing {}", path.display()))?;
+        durable::publish(&draft(name), &dir.join(name)).with_context(|| failed(name))?;
     }
     Ok(())
 }
 
+fn create_dirs(dir: &Path) -> anyhow::Result<()> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
+    made.with_context(|| format!("creating {}", dir.display()))
+}
+
 /// Creates a file and any missing parent directories. Fails if the file exists.
 pub(crate) fn create(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-        let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
-        made.with_context(|| format!("creating {}", dir.display()))?;
-    }
+    path.parent().map_or(Ok(()), create_dirs)?;
     let file = File::options().write(true).create_new(true).mode(mode).open(path);
     match file {
         Ok(mut file) => file.write_all(bytes).and_then(|()| file.sync_all()),

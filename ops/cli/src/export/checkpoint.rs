@@ -2,11 +2,12 @@
 //! describes has been synced.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use platbook_server::internal::durable;
 use serde::{Deserialize, Serialize};
 
 use super::target::with_suffix;
@@ -48,17 +49,11 @@ impl Checkpoint {
         Ok(Some(checkpoint))
     }
 
-    /// Atomically replaces the checkpoint. If a crash undoes this, the previous one is still valid.
+    /// Replaces the checkpoint durably.
     pub(super) fn save(&self, output: &Path) -> anyhow::Result<()> {
         let path = with_suffix(output, SUFFIX);
-        let temporary = with_suffix(&path, ".new");
-        let write = || -> io::Result<()> {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)
-        };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        let saved = durable::replace(&path, &serde_json::to_vec(self)?, durable::SHARED);
+        saved.with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Durably deletes the checkpoint, so that it cannot be applied to the file of a later export.
@@ -66,7 +61,7 @@ impl Checkpoint {
         let path = with_suffix(output, SUFFIX);
         let removed = match fs::remove_file(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| File::open(path.with_file_name("."))?.sync_all()),
+            removed => removed.and_then(|()| durable::sync_parent(&path)),
         };
         removed.with_context(|| format!("cannot remove {}", path.display()))
     }

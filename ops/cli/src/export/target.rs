@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use platbook_server::internal::durable;
 
 /// The zstd compression level.
 const ZSTD_LEVEL: i32 = 3;
@@ -102,7 +103,7 @@ impl Target {
         if let (Some(file), Some((partial, path))) = (file, self.names) {
             let failed = || format!("cannot write {}", path.display());
             file.sync_all().with_context(failed)?;
-            std::fs::rename(&partial, &path).with_context(failed)?;
+            durable::publish(&partial, &path).with_context(failed)?;
         }
         Ok(())
     }

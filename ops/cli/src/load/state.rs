@@ -5,12 +5,12 @@
 //! the first listing is sent. The count of completed lines may lag; after a crash, some lines are
 //! harmlessly sent again.
 
-use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use platbook_protocol::TimeMs;
+use platbook_server::internal::durable;
 use serde::{Deserialize, Serialize};
 
 /// The version of the checkpoint format.
@@ -82,15 +82,8 @@ impl State {
 
     /// Replaces the file atomically.
     pub(crate) fn save(&self, path: &Path) -> anyhow::Result<()> {
-        let write = || -> std::io::Result<()> {
-            let fresh = temporary_path(path);
-            let mut file = File::create(&fresh)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
-            file.sync_all()?;
-            std::fs::rename(&fresh, path)?;
-            sync_dir(path)
-        };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        let saved = durable::replace(path, &serde_json::to_vec(self)?, durable::SHARED);
+        saved.with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Deletes the checkpoint, so that the next run starts a new load.
@@ -102,17 +95,6 @@ impl State {
             Ok(()) | Err(_) => Ok(()),
         }
     }
-}
-
-fn temporary_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    PathBuf::from(name)
-}
-
-fn sync_dir(path: &Path) -> std::io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

@@ -89,9 +89,7 @@ pub(super) fn write(dir: &Path, name: &str, text: &str) -> Result<()> {
     if fs::read(dir.join(name)).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
-    files::replace(dir, &[(name, text.as_bytes(), 0o600)])?;
-    let synced = File::open(dir).and_then(|dir| dir.sync_all());
-    synced.with_context(|| format!("syncing {}", dir.display()))
+    files::replace(dir, &[(name, text.as_bytes(), 0o600)])
 }
 
 #[cfg(test)]

@@ -22,12 +22,12 @@ use instant_acme::{
 };
 use platbook_http::Client;
 use platbook_server::Clock;
+use platbook_server::internal::durable;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::crypto::ring::sign;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
-use tokio::fs::{self, File};
-use tokio::io::AsyncWriteExt;
+use tokio::fs;
 use tokio::time::{Instant, sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -281,20 +281,8 @@ fn proof(host: &str, digest: &[u8]) -> Result<CertifiedKey> {
 
 /// Replaces a secret file atomically.
 async fn save(path: &Path, bytes: &[u8]) -> Result<()> {
-    let draft = path.with_extension("new");
-    let write = async {
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&draft)
-            .await?;
-        file.write_all(bytes).await?;
-        // Tokio writes in the background, and `sync_all` does not report a failed write.
-        file.flush().await?;
-        file.sync_all().await?;
-        fs::rename(&draft, path).await
-    };
-    write.await.with_context(|| format!("cannot write {}", path.display()))
+    let (target, bytes) = (path.to_owned(), bytes.to_vec());
+    let write = move || durable::replace(&target, &bytes, durable::PRIVATE);
+    let written = tokio::task::spawn_blocking(write).await?;
+    written.with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,9 +1,10 @@
 //! The files in `--backup-dir`. Their names carry the schedule across restarts.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
+use platbook_server::internal::durable;
 use tempfile::NamedTempFile;
 
 /// The prefix of an unfinished backup.
@@ -78,5 +79,5 @@ pub(super) fn parent(path: &Path) -> &Path {
 pub(super) fn publish(file: NamedTempFile, path: &Path) -> io::Result<()> {
     file.as_file().sync_all()?;
     file.persist(path)?;
-    File::open(parent(path))?.sync_all()
+    durable::sync_parent(path)
 }

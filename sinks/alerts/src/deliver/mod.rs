@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use lettre::Address;
-use tokio::fs::{self, File};
-use tokio::io::AsyncWriteExt;
+use platbook_server::internal::durable;
+use tokio::fs;
 
 use self::smtp::{SmtpClient, Transaction};
 use crate::database::outbox::Email;
@@ -167,13 +167,11 @@ impl Attempt<'_> {
 /// Durably writes an email. The file is named after the `Message-ID`, so a retry replaces it.
 async fn write_maildir(maildir: &Path, email: &Email) -> io::Result<()> {
     let name: String = email.message_id.chars().filter(char::is_ascii_hexdigit).take(32).collect();
-    let draft = maildir.join("tmp").join(&name);
-    let inbox = maildir.join("new");
-    let mut file = File::create(&draft).await?;
-    file.write_all(email.message.as_bytes()).await?;
-    // Tokio writes in the background, and `sync_all` does not report a failed write.
-    file.flush().await?;
-    file.sync_all().await?;
-    fs::rename(draft, inbox.join(&name)).await?;
-    File::open(inbox).await?.sync_all().await
+    let [draft, path] = ["tmp", "new"].map(|dir| maildir.join(dir).join(&name));
+    let message = email.message.clone();
+    let write = move || {
+        durable::write_draft(&draft, message.as_bytes(), durable::SHARED)?;
+        durable::publish(&draft, &path)
+    };
+    tokio::task::spawn_blocking(write).await?
 }

@@ -4,12 +4,12 @@
 //! its tables and then replaces it in one rename. Until then it is unchanged and remains the
 //! database, so an interrupted migration starts again.
 
-use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use platbook_protocol::codec;
+use platbook_server::internal::durable;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
 use super::edit::Edit;
@@ -112,9 +112,8 @@ impl FormatFile {
         write.open_table(POSITION)?.insert((), json.as_slice())?;
         write.commit()?;
         // The tables' directory must be durable before the file that it supersedes is gone.
-        File::open(dir)?.sync_all()?;
-        std::fs::rename(&temporary, dir.join(FILE))?;
-        File::open(dir)?.sync_all()?;
+        durable::sync_parent(&temporary)?;
+        durable::publish(&temporary, &dir.join(FILE))?;
         Ok(file)
     }
 

@@ -1,9 +1,10 @@
 //! The JSON files in which uploads and findings survive a restart. All functions block.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use platbook_server::internal::durable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -36,12 +37,8 @@ pub(super) fn write(path: &Path, state: &impl Serialize) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let dir = path.parent().unwrap_or(&path);
     fs::create_dir_all(dir)?;
-    let draft = path.with_extension("new");
-    let mut file = File::create(&draft)?;
-    file.write_all(&serde_json::to_vec(&Stored { format: FORMAT, state })?)?;
-    file.sync_all()?;
-    fs::rename(draft, &path)?;
-    File::open(dir)?.sync_all()
+    let bytes = serde_json::to_vec(&Stored { format: FORMAT, state })?;
+    durable::replace(&path, &bytes, durable::SHARED)
 }
 
 /// Asserts that a stored sample is read and written again without a loss.
