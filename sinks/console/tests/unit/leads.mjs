@@ -1,7 +1,7 @@
 // What a page may say in favour of a home.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { bestFirst, evidence, gapLabel, gapText, verdicts } from "../../web/core/leads.js";
+import { bestFirst, evidence, gapLabel, gapText, repairBasis, verdicts } from "../../web/core/leads.js";
 
 /** A home far below its comparables, with a market value of $720,000. */
 const lead = (asking, fields) => ({
@@ -17,6 +17,11 @@ const said = (valuation) => verdicts(valuation).map(({ text }) => text);
 const sides = (valuation) => evidence(valuation).map(({ side }) => side);
 
 describe("a lead", () => {
+  it("says when its value after repair is only a default", () => {
+    assert.match(repairBasis({ price: 565_000, resales: 0 }), /is a default/);
+    assert.deepEqual([repairBasis({ price: 565_000, resales: 40 }), repairBasis(null)], ["", ""]);
+  });
+
   it("is a bargain only with a gap to its market value", () => {
     assert.deepEqual(said(lead(725_000)), ["Fully priced"]);
     assert.deepEqual(said(lead(713_000)), ["Fully priced"]);

@@ -113,3 +113,9 @@ export function bestFirst(leads) {
   const group = ({ gap, doubtful }) => (gap == null ? 2 : isGap(gap) ? Number(!!doubtful) : 3);
   return leads.toSorted((a, b) => group(a) - group(b) || (b.gap ?? 0) - (a.gap ?? 0));
 }
+
+/** @type {(value: Maybe<MarketValue>) => string} Warns of a value after repair without evidence. */
+export const repairBasis = (value) =>
+  value && !value.resales
+    ? "The value after repair is a default, because this market has too few quick resales."
+    : "";

@@ -3,7 +3,7 @@ import { toggleFavourite } from "../core/account.js";
 import { entries } from "../core/entries.js";
 import { ago, area, joined, MISSING, money, number, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { gapText, isGap } from "../core/leads.js";
+import { gapText, isGap, repairBasis } from "../core/leads.js";
 import { listingPath } from "../core/navigation.js";
 import { actions, facts, locality, picture, price, status, title } from "./card.js";
 import { badge } from "./layout.js";
@@ -84,7 +84,8 @@ const removeButton = (id) => html`<div class="row triage"><button aria-keyshortc
 const repairNote = ({ row, isAfterRepair }) =>
   row && isAfterRepair
     ? html`<p class="note">These figures exclude the cost of repairs. As it is, the home is
-      valued at ${money(row.value?.price)}, and its comparables are adjusted to that condition.</p>`
+      valued at ${money(row.value?.price)}, and its comparables are adjusted to that condition.
+      ${repairBasis(row.after_repair?.value)}</p>`
     : nothing;
 
 /** @param {Item} item */
