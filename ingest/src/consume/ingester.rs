@@ -52,6 +52,7 @@ pub(super) struct Shared {
     pub(super) router: Client,
     pub(super) parser: Parser,
     mapping: Option<SourceMapping>,
+    pub(super) tracks_history: bool,
     pub(super) forms: Forms,
     pub(super) clock: Clock,
     pub(super) security: Security,
@@ -71,8 +72,8 @@ pub(super) struct Shared {
 impl Shared {
     /// Returns the form of a message that need not be [read](Shared::read) into a line.
     pub(super) fn form(&self, message: &Received) -> Option<Form> {
-        // A mapping rewrites the body, and the router does not have it.
-        if self.mapping.is_some() {
+        // Both rewrite the body, which the router cannot do.
+        if self.mapping.is_some() || self.tracks_history {
             return None;
         }
         self.forms.choose(&self.parser, message, self.config.sequence_attribute.as_deref())
@@ -102,7 +103,7 @@ impl Deref for Ingest {
 
 /// An ingester that is ready to run.
 pub struct Ingester {
-    ingest: Ingest,
+    shared: Shared,
     server: Server,
     awaited: Option<Awaited>,
 }
@@ -152,6 +153,7 @@ impl Ingester {
             router,
             parser,
             mapping,
+            tracks_history: false,
             forms: Forms::default(),
             clock,
             security,
@@ -163,7 +165,7 @@ impl Ingester {
             stopping: CancellationToken::new(),
             config,
         };
-        Ok(Ingester { ingest: Ingest(Arc::new(shared)), server, awaited: None })
+        Ok(Ingester { shared, server, awaited: None })
     }
 
     /// Leaves the queue alone until these services have accepted the cluster, if it is empty.
@@ -171,6 +173,14 @@ impl Ingester {
     #[must_use]
     pub fn waiting_for(self, awaited: Option<Awaited>) -> Ingester {
         Ingester { awaited, ..self }
+    }
+
+    /// Sets whether listings keep the price cuts and returns that their messages reveal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tracking_history(mut self, is_enabled: bool) -> Ingester {
+        self.shared.tracks_history = is_enabled;
+        self
     }
 
     /// Returns the address of the health and metrics server.
@@ -185,7 +195,8 @@ impl Ingester {
     }
 
     async fn run_until(self, shutdown: CancellationToken) -> Result<(), IngestError> {
-        let Ingester { ingest, server, awaited } = self;
+        let Ingester { shared, server, awaited } = self;
+        let ingest = Ingest(Arc::new(shared));
         let (address, consumers) = (server.address(), ingest.config.consumers);
         info!(%address, consumers, "ingester is running");
         let mut beside = JoinSet::new();

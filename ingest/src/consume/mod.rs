@@ -17,7 +17,7 @@
 //! - [`ingester`] starts and drains the stages: [`poller`], [`mod@pointer`] (bodies stored in S3),
 //!   [`poster`], [`quarantiner`] and [`acker`].
 //! - [`form`] decides who parses a body, [`message`] parses it here, and [`verdict`] classifies the
-//!   router's responses.
+//!   router's responses. [`history`] adds observed price cuts to a body, if that is enabled.
 //! - [`in_flight`] tracks receipt handles, [`visibility`] extends their timeouts, and [`applied`]
 //!   remembers recently applied objects.
 //! - [`horizon`] notices messages that may have expired, and [`refusals`] missing permissions.
@@ -29,6 +29,7 @@ mod applied;
 mod form;
 #[doc(hidden)]
 pub mod fuzz;
+mod history;
 mod horizon;
 mod in_flight;
 mod ingester;

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::form::Form;
+use super::history::{self, Tracked};
 use super::ingester::Ingest;
 use super::message::{Content, Pending, Refused, Settled};
 use super::pointer::PointerMessage;
@@ -173,6 +174,7 @@ async fn send(ingest: &Ingest, batch: &[Pending]) -> Result<BulkAnswer, WriteErr
 async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
     let is_line = |pending: &Pending| pending.form.line().is_some();
     if batch.iter().all(is_line) {
+        let batch = if ingest.tracks_history { track(ingest, outlets, batch).await } else { batch };
         post_lines(ingest, outlets, batch).await;
         return Vec::new();
     }
@@ -191,6 +193,26 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec
     let (batch, verdicts) = settled.into_iter().unzip();
     settle(ingest, outlets, batch, verdicts).await;
     into_lines(ingest, outlets, returned.into_iter().map(|(pending, _)| pending).collect()).await
+}
+
+/// Gives lines the history of their listings. Those whose listing cannot be read are retried.
+async fn track(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
+    let lines: Vec<_> = batch.iter().map(|pending| pending.form.line().unwrap_or(&[])).collect();
+    let tracked = history::track(&ingest.router, &ingest.parser, &lines).await;
+    let (mut ready, mut unread) = (Vec::with_capacity(batch.len()), Vec::new());
+    for (pending, tracked) in batch.into_iter().zip(tracked) {
+        match tracked {
+            Tracked::Same => ready.push(pending),
+            Tracked::Changed(line) => ready.push(Pending { form: Form::Line(line), ..pending }),
+            Tracked::Unread => unread.push(pending),
+        }
+    }
+    if ready.is_empty() {
+        ingest.stats.on_router_unavailable();
+    }
+    let verdicts = vec![Verdict::Later; unread.len()];
+    settle(ingest, outlets, unread, verdicts).await;
+    ready
 }
 
 /// Makes one attempt to forward a batch, and returns its verdicts if every message has one.

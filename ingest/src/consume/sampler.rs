@@ -1,6 +1,7 @@
 //! Shows the feed watch a sample of the listings that the store has acknowledged.
 
 use platbook_client::answer::BulkAnswer;
+use platbook_listing::internal::without_history;
 use platbook_protocol::listing::Parsed;
 use platbook_watch::internal::Effect;
 
@@ -33,7 +34,10 @@ pub(super) fn sample(
         if let Ok(Parsed::Upsert(listing)) = ingest.parser.message(message) {
             let is_unchanged = is_reload || is_digest(pending);
             let effect = if is_unchanged { Effect::Unchanged } else { Effect::Changed };
-            ingest.watch.observe(listing.id.as_str(), &listing.body, effect);
+            // The watch describes what the provider sends.
+            let plain = ingest.tracks_history.then(|| without_history(&listing.body)).flatten();
+            let body = plain.as_deref().unwrap_or(&listing.body);
+            ingest.watch.observe(listing.id.as_str(), body, effect);
         }
     }
 }

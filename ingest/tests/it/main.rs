@@ -3,6 +3,7 @@
 mod credentials;
 mod failover;
 mod feed;
+mod history;
 mod hold;
 mod ingest;
 mod objects;

@@ -77,18 +77,19 @@ impl Setup {
         awaited: Option<Awaited>,
         change: impl FnOnce(&mut IngestConfig),
     ) -> Running {
-        let mut config = IngestConfig {
+        let mut config = self.config();
+        change(&mut config);
+        Running::start(Ingester::bind(config).await.expect("binds").waiting_for(awaited))
+    }
+
+    pub(crate) fn config(&self) -> IngestConfig {
+        IngestConfig {
             router: self.router.url.clone(),
             queue: queue_config(&self.queue_url),
             consumers: 2,
             listen: any_port(),
             ..IngestConfig::default()
-        };
-        change(&mut config);
-        let ingester = Ingester::bind(config).await.expect("binds").waiting_for(awaited);
-        let address = ingester.local_addr();
-        let stop = CancellationToken::new();
-        Running { address, task: tokio::spawn(ingester.run(stop.clone())), stop }
+        }
     }
 
     /// Polls until the queue's depth satisfies `wanted`. The requests pace the loop.
@@ -129,6 +130,11 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    pub(crate) fn start(ingester: Ingester) -> Running {
+        let (address, stop) = (ingester.local_addr(), CancellationToken::new());
+        Running { address, task: tokio::spawn(ingester.run(stop.clone())), stop }
+    }
+
     /// Returns the raw response to `GET path`.
     pub(crate) async fn page(&self, path: &str) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};

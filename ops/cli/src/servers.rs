@@ -234,6 +234,10 @@ pub(crate) struct IngestArgs {
     /// writes one from a file of messages
     #[arg(long, value_name = "FILE", env = "PLATBOOK_INGEST_MAPPING")]
     mapping: Option<std::path::PathBuf>,
+    /// Keep the price cuts and returns to the market that messages reveal, in the field
+    /// `@platbook.history` of each listing that does not state them; needs the `read` permission
+    #[arg(long, env = "PLATBOOK_INGEST_TRACK_HISTORY")]
+    track_history: bool,
     /// If the cluster is empty, start only once the backup and the warehouse at these URLs are
     /// ready, which they are not while they hold the data of a lost cluster
     #[arg(long, value_name = "URL,URL", env = "PLATBOOK_WAIT_FOR", value_delimiter = ',')]
@@ -250,6 +254,7 @@ pub(crate) fn run_ingest(args: IngestArgs, file: &File) -> anyhow::Result<()> {
     shutdown::serve(|stop| async {
         let awaited = Awaited::new(&args.wait_for, config.tls.as_ref())?;
         let ingester = Ingester::bind_with_mapping(config, source).await.context("ingest")?;
+        let ingester = ingester.tracking_history(args.track_history);
         ingester.waiting_for(awaited).run(stop).await.context("ingest")
     })
 }

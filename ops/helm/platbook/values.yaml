@@ -95,6 +95,9 @@ routers:
 # Ingestion from the MLS provider's SQS queue. Disabled if `queueUrl` is empty.
 ingesters:
   queueUrl: ""
+  # Keep the price cuts and returns to the market that the provider does not state. The ingesters
+  # then read each listing before they write it.
+  trackHistory: false
   replicas: 2
   resources:
     requests: {cpu: 500m, memory: 1Gi}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
-use super::installation::Installation;
+use super::installation::{Installation, Process};
 use super::{backup, https, memory};
 use crate::setup::{HOST, Service, merge, set};
 
@@ -28,6 +28,11 @@ pub(super) fn describe(installation: &Installation) -> Table {
     }
     for process in installation.processes.iter().filter(|one| !one.is_source()) {
         merge(tables, Table::from_iter([(process.name.clone(), process.keys.clone().into())]));
+    }
+    // The queues share an identity, whose permissions depend on this key.
+    let tracks = |one: &Process| one.keys.get("track_history") == Some(&Value::Boolean(true));
+    if installation.processes.iter().any(|one| one.service == Service::Ingest && tracks(one)) {
+        set(tables, &["ingest", "track_history"], true);
     }
     description
 }

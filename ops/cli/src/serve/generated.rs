@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use toml::Table;
+use toml::{Table, Value};
 
 use super::description::{describe, monitors};
 use super::installation::{Installation, Process};
@@ -50,6 +50,10 @@ fn configuration(
     let tls = installation.path(&format!("run/{name}"));
     let mut file = host.process(*service, &tls, &installation.path("run/access.toml"), session_key);
     set(&mut file, &[service.name(), "listen"], installation.address(name));
+    // The description has this key if any queue does.
+    if let Some(Value::Table(ingest)) = file.get_mut("ingest") {
+        ingest.remove("track_history");
+    }
     set(&mut file, &[service.name()], keys.clone());
     file
 }
@@ -137,6 +141,19 @@ mod tests {
         assert_eq!(tables["ingest-west"]["queue_url"].as_str(), Some("d"));
         assert_eq!(tables["ingest-west"]["held_bytes_max"].as_integer(), Some(128 << 20));
         assert!(tables["console"]["monitor"].to_string().contains("ingest-west=https://"));
+    }
+
+    #[test]
+    fn a_queue_that_tracks_the_history_may_read_and_affects_no_other_queue() {
+        let queues = "[serve]\nqueue = 'a'\n[serve.sources.west]\nqueue-url = 'b'\n";
+        let tracking = format!("{queues}track-history = true");
+        let tables = tables(&tracking);
+        assert_eq!(tables["ingest-west"]["track_history"].as_bool(), Some(true));
+        assert_eq!(tables["ingest"].get("track_history"), None);
+        let described =
+            |text: &str| describe(&Installation::example(text).unwrap())["ingest"].clone();
+        assert_eq!(described(&tracking).get("track_history"), Some(&Value::Boolean(true)));
+        assert_eq!(described(queues).get("track_history"), None);
     }
 
     #[test]

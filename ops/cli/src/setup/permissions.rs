@@ -36,6 +36,9 @@ pub(super) fn of_site(site: &Site) -> Permissions {
     if site.is_enabled(Service::Console, "operator") {
         console.push("operate");
     }
+    if site.is_enabled(Service::Ingest, "track_history") {
+        all.entry(Service::Ingest.name()).or_default().push("read");
+    }
     all.into_iter().map(|(identity, allow)| (holder(identity), allow)).collect()
 }
 

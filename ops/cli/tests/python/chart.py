@@ -230,6 +230,7 @@ def check_least_privilege(values: str) -> None:
     expected["platbook-console"].add("users")
     # An existing installation's own clients may use the shared certificate for users.
     assert entries("--is-upgrade", "--set", "tls.identities=perService") == expected
+    assert entries("--set", "ingesters.trackHistory=true")["platbook-ingest"] == {"ingest", "read"}
     earlier = entries(file="identities.toml")
     assert earlier["platbook-ingest"] == {"write"} and not any("ingest" in allow for allow in earlier.values())
 

@@ -34,6 +34,7 @@ that its certificate names. */}}
 {{- if and $console.enabled $console.members }}{{ $allow = append $allow "ingest" }}{{ end }}
 {{- if $console.operator }}{{ $allow = append $allow "operate" }}{{ end }}
 {{- end }}
+{{- if and (eq $identity "ingest") $.Values.ingesters.trackHistory }}{{ $allow = append $allow "read" }}{{ end }}
 {{ $identity }}:
   allow: {{ toJson $allow }}
   hosts: {{ hasKey $hosts $identity | ternary (get $hosts $identity) (list $identity) | toJson }}

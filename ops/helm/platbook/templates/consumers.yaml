@@ -3,6 +3,7 @@ the backup through a consumer group. */}}
 {{- $parts := list }}
 {{- with .Values.ingesters.queueUrl }}
 {{- $args := list "ingest" "--listen" "[::]:9091" "--queue-url" . }}
+{{- if $.Values.ingesters.trackHistory }}{{ $args = append $args "--track-history" }}{{ end }}
 {{- $parts = append $parts (dict "component" "ingest" "values" $.Values.ingesters "port" 9091 "args" $args "env" (include "platbook.waitFor" $)) }}
 {{- end }}
 
