@@ -87,6 +87,17 @@ impl Warehouse {
         succeeded(&output.expect("Python runs"));
     }
 
+    /// Divides the tables into equal slot ranges, as the members of a group would.
+    pub(crate) fn divide(&self, ranges: usize) {
+        let boundary = |at: usize| {
+            let domain = format!("platbook.range-{}", (at << 16) / ranges);
+            json!({"domainMetadata": {"domain": domain, "configuration": "{}", "removed": false}})
+                .to_string()
+                + "\n"
+        };
+        self.write_commit(self.version() + 1, &(1..ranges).map(boundary).collect::<String>());
+    }
+
     pub(crate) fn version(&self) -> u64 {
         self.run("status")["version"].as_u64().expect("a number")
     }
