@@ -192,6 +192,18 @@ fn only_a_console_that_calls_alerts_acts_for_users() {
 }
 
 #[test]
+fn only_an_ingester_that_tracks_the_history_may_read() {
+    let readers = |is_tracking: bool| {
+        let dir = tempfile::tempdir().unwrap();
+        let ingest = "b = { run = ['ingest'] }\n[ingest]\nqueue_url = 'https://q/1/l'";
+        setup(dir.path(), &format!("{ingest}\ntrack_history = {is_tracking}")).unwrap();
+        let rules = fs::read_to_string(dir.path().join("site/hosts/a/access.toml")).unwrap();
+        rules.matches("\"read\"").count()
+    };
+    assert_eq!(readers(true), readers(false) + 1);
+}
+
+#[test]
 fn members_turn_on_sign_in_and_keys_and_a_mistyped_list_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -1,7 +1,14 @@
 // What a page may say in favour of a home.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { bestFirst, evidence, gapLabel, gapText, repairBasis, verdicts } from "../../web/core/leads.js";
+import {
+  bestFirst,
+  evidence,
+  gapLabel,
+  gapText,
+  repairBasis,
+  verdicts,
+} from "../../web/core/leads.js";
 
 /** A home far below its comparables, with a market value of $720,000. */
 const lead = (asking, fields) => ({
