@@ -38,7 +38,7 @@ pub(crate) struct ClusterArgs {
 enum ClusterAction {
     /// Show health, nodes, shards, leaders and replication progress
     Status(StatusArgs),
-    /// Check that the replicas of each shard are identical, and that rows and registers agree
+    /// Check that each shard's replicas are identical, and repair rows that differ from registers
     Verify(VerifyArgs),
     /// Transfer the leadership of a shard to another node
     TransferLeader(TransferArgs),

@@ -34,7 +34,7 @@ pub(crate) enum Command {
     /// Run a local development cluster and its services
     #[command(after_help = examples(&["dev", "dev --nodes 1 --without alerts"]))]
     Dev(dev::DevArgs),
-    /// Run the store and every service on one production server
+    /// Run the store and its services on one production server
     #[command(after_help = examples(&[
         "serve",
         "serve --domain homes.example.com --members @example.com --backup s3://BUCKET",

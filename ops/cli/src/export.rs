@@ -44,7 +44,7 @@ pub(crate) struct ExportArgs {
     /// Write the snapshot's resume token to this file
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Continue an interrupted export from its last checkpoint, if there is one
+    /// Continue an interrupted export from its progress file, if there is one
     #[arg(long, requires = "to")]
     resume: bool,
     #[command(flatten)]

@@ -23,7 +23,7 @@ pub(crate) struct RepublishArgs {
     /// Listing IDs, or `-` to read one per line from standard input
     #[arg(value_name = "ID")]
     ids: Vec<String>,
-    /// Republish every listing, which costs about as much as loading them again
+    /// Republish every listing, which every consumer then processes again
     #[arg(long)]
     all: bool,
     #[command(flatten)]

@@ -40,7 +40,7 @@ pub(crate) struct LoadArgs {
     /// after it take precedence, even if they are still in the queue [default: now]
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(super) as_of: Option<TimeMs>,
-    /// Checkpoint file; defaults to the first file's path with `.load` appended
+    /// Progress file; defaults to the first file's path with `.load` appended
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
     /// Discard the progress of an interrupted load and start from the first line

@@ -53,7 +53,7 @@ const MEMBER_FILE: &str = "member.toml";
 pub(crate) struct SetupArgs {
     /// TOML description of the hosts and their services, with a line such as
     /// `"10.0.0.1" = { node = 1, run = ["router", "search"] }` for each in the table `[hosts]`.
-    /// docs/production.md describes every key
+    /// docs/reference/setup.md describes every key
     file: PathBuf,
     /// Output directory. A later run keeps its CA and renews the certificates that are due
     #[arg(long, value_name = "DIR")]
