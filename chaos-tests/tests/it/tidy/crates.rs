@@ -26,7 +26,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
     ("router", "protocol input listing api server tls"),
-    ("ingest", "protocol client input source server tls http aws watch"),
+    ("ingest", "protocol client input source listing server tls http aws watch"),
     ("pull", "protocol client source listing storage http server program runtime watch"),
     ("source", "protocol input listing"),
     ("watch", "protocol client listing server http tls"),
