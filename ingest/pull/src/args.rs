@@ -23,8 +23,9 @@ pub(crate) struct PullArgs {
     #[arg(long, value_name = "URL", env = "PLATBOOK_PULL_URL")]
     #[arg(hide_env_values = true, hide_default_value = true)]
     pub(crate) url: Option<SecretUrl>,
-    /// Name of the source, under which its position is stored and its listings are marked
-    /// [default: derived from the URL, --originating-system, --client-id and the ID prefix]
+    /// Name of the source, under which its position is stored and its listings are marked; the
+    /// default also depends on --client-id
+    /// [default: derived from the URL, --originating-system and the ID prefix]
     #[arg(long, value_name = "NAME", env = "PLATBOOK_PULL_SOURCE")]
     pub(crate) source: Option<String>,
     /// Copy only the listings with this OriginatingSystemName; MLS Grid requires it
