@@ -2,18 +2,24 @@
 //!
 //! Each upsert is compared with the stored listing just before it is sent. A message that wins is
 //! newer than whatever it was compared with, so a race or a late message can hide a cut, but cannot
-//! invent one.
+//! reverse the order of two prices.
 
-use std::collections::{BTreeSet, HashMap};
+use std::cmp::{
+    self,
+    Ordering::{Greater, Less},
+};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use platbook_client::error::chain;
 use platbook_client::{Client, Error, ListingId};
-use platbook_listing::internal::with_history;
+use platbook_listing::internal::{with_history, without_history};
 use platbook_listing::read;
 use platbook_protocol::listing::{Listing, Parsed, Parser};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -39,12 +45,69 @@ pub(super) enum Tracked {
     Unread,
 }
 
-/// Compares the lines of a batch with the stored listings.
-pub(super) async fn track(router: &Client, parser: &Parser, lines: &[&[u8]]) -> Vec<Tracked> {
-    let upserts = upserts(parser, lines);
-    let ids: BTreeSet<_> = upserts.iter().map(|(_, listing)| &listing.id).collect();
-    let stored = read_stored(router, ids.into_iter().cloned().collect()).await;
-    compare(parser, lines, upserts, stored)
+/// What the concurrent requests of an ingester share.
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    /// The listings that a request has read and not yet written.
+    claimed: watch::Sender<BTreeSet<ListingId>>,
+    is_denied: AtomicBool,
+}
+
+/// Keeps other requests from reading some listings until it is dropped.
+pub(super) struct Claim<'a> {
+    tracker: &'a Tracker,
+    ids: BTreeSet<ListingId>,
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.tracker.claimed.send_modify(|all| all.retain(|id| !self.ids.contains(id)));
+    }
+}
+
+impl Tracker {
+    /// Compares the lines of a batch with the stored listings. Keep the claim until the lines have
+    /// been written, or a duplicate that was read earlier could replace a listing's history.
+    pub(super) async fn track(
+        &self,
+        router: &Client,
+        parser: &Parser,
+        lines: &[&[u8]],
+    ) -> (Vec<Tracked>, Claim<'_>) {
+        let upserts = upserts(parser, lines);
+        let claim = self.claim(upserts.iter().map(|(_, it)| it.id.clone()).collect()).await;
+        let (stored, is_denied) = read_stored(router, claim.ids.iter().cloned().collect()).await;
+        if !claim.ids.is_empty() {
+            self.is_denied.store(is_denied, Ordering::Relaxed);
+        }
+        (compare(parser, lines, upserts, stored), claim)
+    }
+
+    /// Returns whether the router has refused the latest read to this identity.
+    pub(super) fn is_denied(&self) -> bool {
+        self.is_denied.load(Ordering::Relaxed)
+    }
+
+    /// Claims all listings at once, so that two requests never wait for each other.
+    async fn claim(&self, ids: BTreeSet<ListingId>) -> Claim<'_> {
+        let mut changes = self.claimed.subscribe();
+        let take = |all: &mut BTreeSet<ListingId>| {
+            let is_free = all.is_disjoint(&ids);
+            all.extend(ids.iter().filter(|_| is_free).cloned());
+            is_free
+        };
+        while !self.claimed.send_if_modified(take) {
+            // This fails only without a sender, and `self` has one.
+            let _ = changes.changed().await;
+        }
+        Claim { tracker: self, ids }
+    }
+}
+
+/// Returns a line without the history that an earlier attempt has added, which may be outdated.
+pub(super) fn untracked(parser: &Parser, line: &[u8]) -> Option<Vec<u8>> {
+    let Ok(Parsed::Upsert(listing)) = parser.message(line) else { return None };
+    with_body(line, &listing, &without_history(&listing.body)?)
 }
 
 /// Returns the upserts with their positions, from the oldest to the newest.
@@ -67,38 +130,47 @@ fn compare(
     mut stored: Stored,
 ) -> Vec<Tracked> {
     let mut all: Vec<_> = lines.iter().map(|_| Tracked::Same).collect();
+    // The listings whose remaining lines are known to be newer than the stored version.
+    let mut overtaken = HashSet::new();
     for (at, listing) in upserts {
         let Some(previous) = stored.get_mut(&listing.id) else {
             all[at] = Tracked::Unread;
             continue;
         };
-        if is_late(parser, &listing, previous) {
+        let order = order_by_time(parser, &listing, previous);
+        // A sequence number or an overriding time can let an earlier version win.
+        let is_overruled = listing.order.sequence.is_some() || listing.order.modified.is_some();
+        if order == Some(Less) && !is_overruled {
             continue;
+        }
+        if previous.is_empty() || order == Some(Greater) {
+            overtaken.insert(listing.id.clone());
         }
         let sent = listing.order.sent.filter(|_| !previous.is_empty());
         let body = sent.and_then(|sent| with_history(&read(previous), &read(&listing.body), sent));
         let changed = body.and_then(|body| Some((with_body(lines[at], &listing, &body)?, body)));
-        // A listing at the size limit has no room for a history. After a backlog, the batch may
-        // have further versions, which follow this one.
-        *previous = match changed.filter(|(line, _)| parser.message(line).is_ok()) {
+        // A listing at the size limit has no room for a history.
+        let body = match changed.filter(|(line, _)| parser.message(line).is_ok()) {
             Some((line, body)) => {
                 all[at] = Tracked::Changed(line);
-                body.into()
+                body
             }
-            None => listing.body.into_owned().into(),
+            None => listing.body.into_owned(),
         };
+        // After a backlog, the batch may have further versions. If this one might be an old
+        // duplicate, comparing them with it would count a cut twice.
+        if overtaken.contains(&listing.id) {
+            *previous = body.into();
+        }
     }
     all
 }
 
-/// Returns whether the bodies show that the store will prefer the stored listing.
-fn is_late(parser: &Parser, listing: &Listing<'_>, stored: &[u8]) -> bool {
-    let is_ordered_by_body = listing.order.sequence.is_none() && listing.order.modified.is_none();
-    let Some(modified) = listing.modified.filter(|_| is_ordered_by_body) else { return false };
-    matches!(
-        parser.message(stored),
-        Ok(Parsed::Upsert(Listing { modified: Some(newer), .. })) if modified.at < newer.at
-    )
+/// Compares the modification time in a listing with that in the stored one, if both have one.
+fn order_by_time(parser: &Parser, listing: &Listing<'_>, stored: &[u8]) -> Option<cmp::Ordering> {
+    let modified = listing.modified?;
+    let Ok(Parsed::Upsert(stored)) = parser.message(stored) else { return None };
+    Some(modified.at.cmp(&stored.modified?.at))
 }
 
 /// Replaces the listing of a line, which is its last member.
@@ -107,7 +179,8 @@ fn with_body(line: &[u8], listing: &Listing<'_>, body: &[u8]) -> Option<Vec<u8>>
     Some([start, body, b"}\n"].concat())
 }
 
-async fn read_stored(router: &Client, ids: Vec<ListingId>) -> Stored {
+/// Returns the listings that could be read, and whether this identity may not read.
+async fn read_stored(router: &Client, ids: Vec<ListingId>) -> (Stored, bool) {
     // Percent-encoding can triple the length of an ID.
     let id_bytes = ids.iter().map(|id| 3 * id.as_str().len() + 1).max().unwrap_or(1);
     let chunks = ids.chunks((READ_BYTES_MAX / id_bytes).clamp(1, READ_IDS_MAX));
@@ -118,13 +191,13 @@ async fn read_stored(router: &Client, ids: Vec<ListingId>) -> Stored {
         match reads.next().await {
             Some(Ok(found)) => stored.extend(found),
             Some(Err(error)) => break error,
-            None => return stored,
+            None => return (stored, false),
         }
     };
     drop(reads);
     if error.problem().is_some_and(|problem| matches!(problem.status, 401 | 403)) {
         warn!(error = chain(&error), "messages wait, because --track-history needs `read`");
-        return stored;
+        return (stored, true);
     }
     warn!(error = chain(&error), "cannot read a batch of listings; reading them one by one");
     // One shard without a leader fails most requests, but must not delay the other shards.
@@ -133,7 +206,7 @@ async fn read_stored(router: &Client, ids: Vec<ListingId>) -> Stored {
     let reads = stream::iter(reads).buffer_unordered(CONCURRENT_SINGLE_READS);
     let found: Vec<_> = reads.take_until(sleep(SINGLE_READS_TIMEOUT)).collect().await;
     stored.extend(found.into_iter().flatten().flatten());
-    stored
+    (stored, false)
 }
 
 async fn read_some(router: &Client, ids: Vec<ListingId>) -> Result<Stored, Error> {
@@ -144,7 +217,8 @@ async fn read_some(router: &Client, ids: Vec<ListingId>) -> Result<Stored, Error
 
 #[cfg(test)]
 mod tests {
-    use platbook_listing::internal::{History, without_history};
+    use futures_util::FutureExt;
+    use platbook_listing::internal::History;
 
     use super::*;
 
@@ -183,6 +257,34 @@ mod tests {
         assert_eq!(Vec::from_iter(bodies.iter().map(|body| cuts(body))), [2, 0, 1, 2]);
         assert_eq!(bodies[0], bodies[3]);
         assert_eq!(without_history(&bodies[0]), Some(body(3, 450).into_bytes()));
+    }
+
+    #[test]
+    fn an_old_duplicate_of_unknown_age_does_not_repeat_a_cut() {
+        let stored = concat!(
+            r#"{"ListingKey":"a","StandardStatus":"Active","ListPrice":470000,"#,
+            r#""@platbook.history":{"first_price":500000,"cuts":1}}"#,
+        );
+        assert_eq!(cuts(&sent(stored.as_bytes(), "", &[(1, 500), (3, 470)])[1]), 1);
+    }
+
+    #[tokio::test]
+    async fn a_request_waits_only_for_those_that_have_one_of_its_listings() {
+        let ids = |ids: &str| ids.split(' ').map(|id| ListingId::try_new(id).unwrap()).collect();
+        let tracker = Tracker::default();
+        let first = tracker.claim(ids("a b")).await;
+        let mut second = std::pin::pin!(tracker.claim(ids("b c")));
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(tracker.claim(ids("c d")).now_or_never().is_some());
+        drop(first);
+        assert!(second.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_retry_starts_from_the_line_that_the_provider_sent() {
+        let line = |body: &[u8]| [br#"{"op":"upsert","sent":2,"listing":"#, body, b"}\n"].concat();
+        let tracked = line(&sent(body(1, 500).as_bytes(), "", &[(2, 470)])[0]);
+        assert_eq!(untracked(&Parser::default(), &tracked), Some(line(body(2, 470).as_bytes())));
     }
 
     #[test]

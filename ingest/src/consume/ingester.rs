@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use super::applied::AppliedObjects;
 use super::form::{Form, Forms};
+use super::history::Tracker;
 use super::horizon::{self, Horizon};
 use super::in_flight::InFlight;
 use super::memory_budget::MemoryBudget;
@@ -52,7 +53,8 @@ pub(super) struct Shared {
     pub(super) router: Client,
     pub(super) parser: Parser,
     mapping: Option<SourceMapping>,
-    pub(super) tracks_history: bool,
+    /// Present with `--track-history`.
+    pub(super) tracker: Option<Tracker>,
     pub(super) forms: Forms,
     pub(super) clock: Clock,
     pub(super) security: Security,
@@ -73,7 +75,7 @@ impl Shared {
     /// Returns the form of a message that need not be [read](Shared::read) into a line.
     pub(super) fn form(&self, message: &Received) -> Option<Form> {
         // Both rewrite the body, which the router cannot do.
-        if self.mapping.is_some() || self.tracks_history {
+        if self.mapping.is_some() || self.tracker.is_some() {
             return None;
         }
         self.forms.choose(&self.parser, message, self.config.sequence_attribute.as_deref())
@@ -153,7 +155,7 @@ impl Ingester {
             router,
             parser,
             mapping,
-            tracks_history: false,
+            tracker: None,
             forms: Forms::default(),
             clock,
             security,
@@ -179,7 +181,7 @@ impl Ingester {
     #[doc(hidden)]
     #[must_use]
     pub fn tracking_history(mut self, is_enabled: bool) -> Ingester {
-        self.shared.tracks_history = is_enabled;
+        self.shared.tracker = is_enabled.then(Tracker::default);
         self
     }
 

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::form::Form;
-use super::history::{self, Tracked};
+use super::history::{Tracked, Tracker, untracked};
 use super::ingester::Ingest;
 use super::message::{Content, Pending, Refused, Settled};
 use super::pointer::PointerMessage;
@@ -173,8 +173,11 @@ async fn send(ingest: &Ingest, batch: &[Pending]) -> Result<BulkAnswer, WriteErr
 /// Posts a batch, and returns the messages that must be posted again as lines.
 async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
     let is_line = |pending: &Pending| pending.form.line().is_some();
+    if let Some(tracker) = &ingest.tracker {
+        post_tracked(ingest, outlets, tracker, batch).await;
+        return Vec::new();
+    }
     if batch.iter().all(is_line) {
-        let batch = if ingest.tracks_history { track(ingest, outlets, batch).await } else { batch };
         post_lines(ingest, outlets, batch).await;
         return Vec::new();
     }
@@ -195,10 +198,20 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec
     into_lines(ingest, outlets, returned.into_iter().map(|(pending, _)| pending).collect()).await
 }
 
-/// Gives lines the history of their listings. Those whose listing cannot be read are retried.
-async fn track(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
+/// Posts lines with the history of their listings. Those whose listing cannot be read are retried.
+async fn post_tracked(
+    ingest: &Ingest,
+    outlets: &Downstream,
+    tracker: &Tracker,
+    mut batch: Vec<Pending>,
+) {
+    for pending in batch.iter_mut().filter(|pending| pending.tries > 0) {
+        if let Some(line) = pending.form.line().and_then(|line| untracked(&ingest.parser, line)) {
+            pending.form = Form::Line(line);
+        }
+    }
     let lines: Vec<_> = batch.iter().map(|pending| pending.form.line().unwrap_or(&[])).collect();
-    let tracked = history::track(&ingest.router, &ingest.parser, &lines).await;
+    let (tracked, _claim) = tracker.track(&ingest.router, &ingest.parser, &lines).await;
     let (mut ready, mut unread) = (Vec::with_capacity(batch.len()), Vec::new());
     for (pending, tracked) in batch.into_iter().zip(tracked) {
         match tracked {
@@ -212,7 +225,7 @@ async fn track(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Ve
     }
     let verdicts = vec![Verdict::Later; unread.len()];
     settle(ingest, outlets, unread, verdicts).await;
-    ready
+    post_lines(ingest, outlets, ready).await;
 }
 
 /// Makes one attempt to forward a batch, and returns its verdicts if every message has one.

@@ -35,7 +35,7 @@ pub(super) fn sample(
             let is_unchanged = is_reload || is_digest(pending);
             let effect = if is_unchanged { Effect::Unchanged } else { Effect::Changed };
             // The watch describes what the provider sends.
-            let plain = ingest.tracks_history.then(|| without_history(&listing.body)).flatten();
+            let plain = ingest.tracker.as_ref().and_then(|_| without_history(&listing.body));
             let body = plain.as_deref().unwrap_or(&listing.body);
             ingest.watch.observe(listing.id.as_str(), body, effect);
         }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::history::Tracker;
 use super::ingester::Ingest;
 use super::retries::BACK_SECONDS_MAX;
 use super::stats::IN_FLIGHT_ALARM;
@@ -110,6 +111,9 @@ impl Status for Ingest {
     fn unready(&self) -> Option<String> {
         if let Some(reason) = self.hold.unready() {
             return Some(reason);
+        }
+        if self.tracker.as_ref().is_some_and(Tracker::is_denied) {
+            return Some("--track-history needs the `read` permission".to_string());
         }
         match (self.stopping.is_cancelled(), self.stats.is_ready()) {
             (true, _) => Some("stopping".to_string()),

@@ -8,7 +8,7 @@ use platbook_ingest::config::ServeConfig;
 use serde_json::json as value;
 
 use crate::scripted::{json, problem};
-use crate::setup::{Running, Setup, all_done, key_of};
+use crate::setup::{Running, Setup, all_done, key_of, upsert};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listing_that_cannot_be_read_waits_without_delaying_the_others() {
@@ -43,5 +43,17 @@ async fn a_listing_that_cannot_be_read_waits_without_delaying_the_others() {
         let expected = value!({"first_price": 500_000, "cuts": 1, "repriced_at": line["sent"]});
         assert_eq!(line["listing"]["@platbook.history"], expected);
     }
+    setup.end(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ingester_that_may_not_read_writes_nothing_and_says_why() {
+    let setup = Setup::new(ServeConfig::default(), |_| async { problem(403, "forbidden") }).await;
+    setup.send(&[upsert(1)]).await;
+    let ingester = Ingester::bind(setup.config()).await.expect("binds");
+    let running = Running::start(ingester.tracking_history(true));
+    running.until_metric("platbook_ingest_messages_retrying", 1.0).await;
+    assert!(running.page("/readyz").await.contains("needs the `read` permission"));
+    assert!(setup.lines("/v1/listings").is_empty());
     setup.end(running).await;
 }
