@@ -6,8 +6,9 @@ use platbook_listing::read;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parsed, Parser};
 
-use super::batch;
+use super::batch::{self, Batch};
 use super::read::Row;
+use super::stored::Stored;
 
 /// Returns the body to store in place of `record`, if it needs a history. A listing that has one
 /// keeps it even if the load does not ask for that, because it could not be observed again.
@@ -24,6 +25,29 @@ pub(super) fn add(parser: &Parser, row: &mut Row, body: Option<&[u8]>) {
     if let Some(message) = body.and_then(|body| rewritten(parser, &row.record, body)) {
         row.record = message;
     }
+}
+
+/// Carries the histories of the stored listings over to the upserts that replace them.
+pub(crate) async fn keep_histories(
+    store: &Stored,
+    parser: &Parser,
+    batch: &mut Batch,
+    at: TimeMs,
+) -> anyhow::Result<()> {
+    let lines = batch.lines.clone();
+    let upserts = lines.iter().enumerate().filter_map(|(index, line)| match parser.message(line) {
+        Ok(Parsed::Upsert(listing)) => Some((index, listing)),
+        Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) | Err(_) => None,
+    });
+    let upserts: Vec<_> = upserts.collect();
+    let stored = store.read(&Vec::from_iter(upserts.iter().map(|(_, it)| &it.id))).await?;
+    for ((index, record), stored) in upserts.iter().zip(stored) {
+        let body = stored.and_then(|stored| tracked(&record.body, stored.body(), false, at));
+        if let Some(message) = body.and_then(|body| rewritten(parser, &lines[*index], &body)) {
+            batch.lines[*index] = [&message[..], b"\n"].concat().into();
+        }
+    }
+    Ok(())
 }
 
 /// Returns an upsert with another body. Returns `None` if the store would treat that differently,

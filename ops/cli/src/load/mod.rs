@@ -41,6 +41,7 @@ mod tally;
 
 pub(crate) use args::{LoadArgs, time};
 pub(crate) use batch::{Batch, winning};
+pub(crate) use history::keep_histories;
 pub(crate) use run::{now, run};
 pub(crate) use send::{Loaded, Sending, load_batch};
 pub(crate) use stored::Stored;

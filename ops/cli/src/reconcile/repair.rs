@@ -16,7 +16,7 @@ use super::differ::Difference;
 use super::run::ReconcileArgs;
 use super::sides;
 use crate::input::Place;
-use crate::load::{Batch, Loaded, Sending, load_batch, winning};
+use crate::load::{Batch, Loaded, Sending, Stored, keep_histories, load_batch, winning};
 use crate::screen::Screen;
 
 /// The number of listings per request.
@@ -97,7 +97,9 @@ impl Repair<'_> {
         if batch.lines.len() < least {
             return Ok(());
         }
-        let batch = std::mem::take(batch);
+        let mut batch = std::mem::take(batch);
+        let store = Stored::new(self.client.clone(), self.sending.timeout);
+        keep_histories(&store, self.parser, &mut batch, self.sending.sent).await?;
         repaired.merge(load_batch(self.client, batch, &self.sending).await?);
         screen.progress(repaired.lines(), self.count, "repaired");
         Ok(())

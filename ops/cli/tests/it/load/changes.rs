@@ -308,4 +308,8 @@ async fn an_observed_cut_outlasts_later_loads_and_is_no_difference_from_the_expo
 
     changes(&load(&cluster, &week(450_000), &[]));
     assert!(listings(&cluster).contains(r#""first_price":500000,"cuts":2,"#));
+
+    let mut repair = command(&cluster, "reconcile");
+    let repaired = repair.arg(week(440_000)).arg("--apply").output().expect("it runs");
+    assert!(listings(&cluster).contains(r#""first_price":500000,"cuts":3,"#), "{repaired:?}");
 }
