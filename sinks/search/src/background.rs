@@ -15,7 +15,7 @@ use crate::closing;
 use crate::condition::{Condition, Tag, TermField};
 
 /// The value of [`Tag::History`] for a listing that is back on the market.
-const RETURNED: &str = "returned";
+pub(crate) const RETURNED: &str = "returned";
 
 /// What is known about a listing besides its body.
 #[derive(Default)]

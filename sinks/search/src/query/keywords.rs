@@ -12,11 +12,25 @@ use super::lexicon::{COMPONENTS, HOUSE, KEYWORDS, Meaning, QUALIFIERS, SCENERY};
 use super::parser::{Parser, Proposal};
 use super::quantity::range_term;
 use super::{Kind, Term};
+use crate::background::RETURNED;
 use crate::condition::Condition::{self, Any, Near, OneOf};
 use crate::condition::{Tag, TermField};
 use crate::content::OFFER;
 use crate::request::Sort;
 use crate::text::words;
+
+/// Selects the listings that a range keyword describes, although their measure is not in the range.
+fn implied(of: Measure, patterns: &'static str) -> Condition {
+    let in_remarks = mentioned(patterns).and(Condition::range(of, Some(0), None).negated());
+    // A cut after a rise can leave the price above the first one.
+    if of == Measure::PriceCut { in_remarks.or(Tag::History.is("1")) } else { in_remarks }
+}
+
+/// Selects the listings that are known to be back on the market, or whose remarks say so.
+fn returned(patterns: &'static str) -> Term {
+    let condition = Tag::History.is(RETURNED).or(mentioned(patterns));
+    Term::new(Kind::Range, "Back on the market", condition).with("back_on_market", "true")
+}
 
 /// Matches a description that contains one of the patterns and does not deny it.
 fn mentioned(patterns: &str) -> Condition {
@@ -149,17 +163,10 @@ impl Parser<'_> {
                 names.fold(term, |term, name| term.with("status", name))
             }
             Meaning::Range(label, of, min, max) => {
-                let implied =
-                    mentioned(patterns).and(Condition::range(of, Some(0), None).negated());
-                // A cut after a rise can leave the price above the first one.
-                let implied = if of == Measure::PriceCut {
-                    implied.or(Tag::History.is("1"))
-                } else {
-                    implied
-                };
-                let term = range_term(of, min, max).map(|stated| stated.or(implied));
+                let term = range_term(of, min, max).map(|stated| stated.or(implied(of, patterns)));
                 Term { label: label.to_string(), ..term }
             }
+            Meaning::Returned => returned(patterns),
             Meaning::Sort(name, label) => {
                 let term = Term::new(Kind::Sort, label, None).with("sort", name);
                 Term { sort: Sort::parse(name).ok(), ..term }

@@ -59,6 +59,8 @@ pub(super) enum Meaning {
     /// Listings that are still offered, newest first.
     NewListings,
     Status(&'static [Status]),
+    /// Listings that have returned to the market.
+    Returned,
     /// A caption and a range.
     Range(&'static str, Measure, Option<u64>, Option<u64>),
     /// A value of the `sort` parameter and its caption.
@@ -136,6 +138,7 @@ pub(super) const KEYWORDS: &[(&str, Meaning)] = &[
     ("residential", Meaning::Type("Residential|Residential Lease|Residential Income")),
     ("for sale|on sale|4 sale|forsale|sale|buy|buying|purchase", Meaning::ForSale),
     ("for rent|for lease|to let|rent|rental|renting|lease|residential lease", Meaning::ForRent),
+    ("back on the market|back on market", Meaning::Returned),
     ("active|available|on the market", Meaning::Status(&[Status::Active])),
     ("pending|sale pending|pending sale", Meaning::Status(&[Status::Pending])),
     (
