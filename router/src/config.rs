@@ -122,7 +122,7 @@ pub struct Limits {
     pub deadline_ms: u64,
     /// Maximum `X-Deadline-Ms`. Larger values are clamped.
     pub deadline_ms_max: u64,
-    /// How far a client's `Platbook-Sent` may be ahead of the router's clock.
+    /// How far a client's `Platbook-Sent` may be ahead of the cluster time.
     pub sent_ahead_ms_max: u64,
     /// How long a request waits for shard queue capacity or body memory before it is rejected as
     /// overloaded.

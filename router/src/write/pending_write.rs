@@ -5,6 +5,8 @@
 //! with a rejection. This includes busy messages, which have been recorded and whose rows readers
 //! may have seen.
 
+mod reordering;
+
 use bytes::Bytes;
 use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer, Verdict};
 use platbook_protocol::internal::agreement::Doubted;
@@ -12,7 +14,7 @@ use platbook_protocol::internal::command::{Operation, Outcome, Tag};
 use platbook_protocol::internal::{DatedWrite, Dating, Purpose, Received, Vetting};
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::planted::OrderingBug;
-use platbook_protocol::register::{Admission, Label, Message};
+use platbook_protocol::register::{Admission, Decision, Label, Message};
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, Zip};
 
@@ -79,6 +81,10 @@ pub(crate) struct PendingWrite {
     reorderable: Option<Admission>,
     /// The verdict from before a reordering, which stands unless the reordering has an effect.
     first_verdict: Option<Verdict>,
+    /// Whether an admission has found the listing deleted.
+    was_deleted: bool,
+    /// Whether the register's decision is needed, which [`Operation::Deliver`] does not return.
+    needs_decision: bool,
     /// Whether a step may have had an effect.
     maybe_applied: bool,
     /// Whether an operation may have been applied although its response was lost.
@@ -138,6 +144,8 @@ impl PendingWrite {
             leeway_ms: delivery.leeway_ms,
             reorderable: is_reorderable.then_some(admission),
             first_verdict: None,
+            was_deleted: false,
+            needs_decision: false,
             maybe_applied: false,
             is_lost: false,
             is_resent: !keep_body || matches!(mode, Mode::Republish(_)),
@@ -233,7 +241,7 @@ impl PendingWrite {
             self.coordination.operation(id, body, self.vetting, |message| match message {
                 Message::Upsert(upsert) => may_deliver(Slot::of_zip(&upsert.zip)),
                 // Only the register records which ZIPs hold the rows.
-                Message::Delete { .. } => may_deliver(Slot::of_id(id)),
+                Message::Delete { .. } => !self.needs_decision && may_deliver(Slot::of_id(id)),
             })?;
         // A shard recognises any other sequence number by itself, which saves the feed its bytes.
         if let Operation::Admit(one) | Operation::Deliver(one) = &mut op
@@ -275,6 +283,12 @@ impl PendingWrite {
         match result {
             Ok(outcome) => {
                 self.is_protected = matches!(outcome, Outcome::Protected { .. });
+                if let Outcome::Admitted(admitted) = &outcome {
+                    self.was_deleted |= matches!(
+                        admitted.decision,
+                        Decision::Settled { .. } | Decision::Do { target: None, .. }
+                    );
+                }
                 if let Outcome::LostToFuture { revision } = outcome {
                     // An earlier attempt may have taken effect. A reordering follows a first
                     // verdict, which had none.
@@ -377,19 +391,8 @@ impl PendingWrite {
     }
 
     fn on_verdict(&mut self, shard: ShardId, verdict: Verdict) -> Progress {
-        let outranked_at = self.outranked_at(verdict).or(self.lost_to_future);
-        if let Some((admission, revision)) = self.reorderable.zip(outranked_at) {
-            // If the first attempt was applied and then superseded, a reordering would apply the
-            // write a second time.
-            if self.is_lost {
-                return self.fail(Failure::Unknown { shard, reason: LOST.into() });
-            }
-            let admission = Admission { if_match: Some(revision), ..admission };
-            let reordered = Coordination::tagged(admission, Some(Tag::Reorder));
-            self.coordination = DatedWrite::new(reordered, None);
-            (self.reorderable, self.first_verdict, self.maybe_applied) =
-                (None, Some(verdict), true);
-            return Progress::Continue;
+        if let Some(progress) = self.reorder(shard, verdict) {
+            return progress;
         }
         match verdict {
             Verdict::Busy if !self.is_resent || self.busy_tries < BUSY_TRIES_MAX => {
@@ -433,18 +436,6 @@ impl PendingWrite {
                 });
                 Progress::Done
             }
-        }
-    }
-
-    /// Returns the winner's revision if the message was acknowledged without taking effect.
-    fn outranked_at(&self, verdict: Verdict) -> Option<Revision> {
-        let Verdict::Acknowledge { label, revision, is_own: false } = verdict else { return None };
-        let is_delete = matches!(self.coordination.message(), Message::Delete { .. });
-        match label {
-            Label::Applied | Label::Unchanged => None,
-            // The delete with the same time is the message's own first attempt.
-            Label::Duplicate if is_delete && self.is_lost => None,
-            Label::Duplicate | Label::Stale | Label::Suspect => Some(revision),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use platbook_protocol::internal::command::{Condition, Submission};
 use platbook_protocol::register::{Admitted, Decision};
-use platbook_protocol::row::WriteOutcome;
-use platbook_protocol::{TimeMs, Zip};
+use platbook_protocol::row::{Row, WriteOutcome};
+use platbook_protocol::{Digest, TimeMs, Zip};
 
 use super::*;
 
@@ -210,6 +210,30 @@ fn a_write_that_may_have_been_applied_is_not_reordered() {
     let retried = Ok(ProposalOutcome { outcome, is_lost: true });
     assert_eq!(write.on_proposed(SHARD, retried), Progress::Done);
     assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
+}
+
+/// Regression test: the first attempt had lost to a router whose clock was ahead, and the retry was
+/// acknowledged as a duplicate although the listing remained.
+#[test]
+fn a_delete_that_meets_its_lost_attempt_is_acknowledged_only_if_the_listing_is_gone() {
+    let (label, revision) = (Label::Duplicate, Revision(9));
+    let verdict = Verdict::Acknowledge { label, revision, is_own: false };
+    let result = |decision| {
+        let (mut write, _) = stale_delete();
+        let outcome = Outcome::Delivered { label, verdict };
+        let retried = Ok(ProposalOutcome { outcome, is_lost: true });
+        assert_eq!(write.on_proposed(SHARD, retried), Progress::Continue);
+        assert!(matches!(write.op(|_| true), Some(Operation::Admit(_))));
+        if write.on_op(SHARD, admitted(decision)) == Progress::Continue {
+            let row = Row::Live { revision, digest: Digest([0; 16]) };
+            let view = RowView { row, summary: Vec::new(), frame: Vec::new() };
+            assert_eq!(write.on_row(SHARD, Ok(Some(view))), Progress::Done);
+        }
+        write.into_result()
+    };
+    assert_eq!(result(Decision::Settled { revision }), WriteResult::Verdict(verdict));
+    let remains = result(Decision::CheckRow { zip: Zip::Unknown, revision });
+    assert!(matches!(remains, WriteResult::Failed(f) if f.is_unknown()));
 }
 
 #[test]
