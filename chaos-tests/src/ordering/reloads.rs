@@ -1,9 +1,10 @@
 //! A loader that promises to resend its messages and never does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Outcome, Request, Routers, Workloads, listing, read};
@@ -114,17 +115,25 @@ pub(super) async fn check(shared: &Workloads, routers: &impl Routers) -> Result<
     }
 }
 
-/// Waits until the listings that block older messages are exactly the reported ones.
+/// Waits until the listings that block older messages are exactly the suspects, apart from those
+/// that a wrong clock has made.
 async fn reported(routers: &impl Routers, ids: &[String]) -> Result<BTreeSet<String>, String> {
     let mut last = (None, None);
     for _ in 0..POLLS_MAX {
         last = (blocked(routers, ids).await, suspects(routers, ids).await);
         match last {
-            (Some(blocked), Some(suspects)) if blocked == suspects => return Ok(blocked),
+            (Some(blocked), Some(suspects)) if are_reported(&blocked, &suspects) => {
+                return Ok(blocked);
+            }
             _ => tokio::time::sleep(POLL).await,
         }
     }
     Err(format!("the half-written listings are {:?}, but the suspects are {:?}", last.0, last.1))
+}
+
+fn are_reported(blocked: &BTreeSet<String>, reasons: &BTreeMap<String, String>) -> bool {
+    blocked.iter().all(|id| reasons.contains_key(id))
+        && reasons.iter().all(|(id, reason)| blocked.contains(id) || reason == "modified_ahead")
 }
 
 /// Returns the listings for which a message that is older than all others is `busy`.
@@ -137,10 +146,17 @@ async fn blocked(routers: &impl Routers, ids: &[String]) -> Option<BTreeSet<Stri
     said["busy"].as_array()?.iter().map(id_at).collect()
 }
 
-async fn suspects(routers: &impl Routers, ids: &[String]) -> Option<BTreeSet<String>> {
+/// Returns the reason of each suspect among `ids`.
+async fn suspects(routers: &impl Routers, ids: &[String]) -> Option<BTreeMap<String, String>> {
+    #[derive(Deserialize)]
+    struct Suspect {
+        id: String,
+        reason: String,
+    }
     let request = Request::new(Method::GET, "/v1/suspects?limit=1000".to_string(), String::new());
     let text = routers.send(0, &request).await.filter(|response| response.status == 200)?.text();
-    Some(ids.iter().filter(|id| text.contains(&format!("\"{id}\""))).cloned().collect())
+    let all: Vec<Suspect> = serde_json::from_str(&text).ok()?;
+    Some(all.into_iter().filter(|one| ids.contains(&one.id)).map(|it| (it.id, it.reason)).collect())
 }
 
 async fn replace(routers: &impl Routers, id: &str) -> Result<(), String> {
