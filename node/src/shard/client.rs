@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls::ReadGroups;
 use platbook_protocol::internal::agreement::{Difference, Doubted, RealignListings};
@@ -25,6 +27,9 @@ use crate::client;
 use crate::cluster_view::ClusterView;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a replica may be silent before the next is asked too. A caller with a short deadline
+/// would otherwise never get past a hung one. Every request may be repeated.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 /// A client that finds a shard's leader by trying each replica in the map.
 #[derive(Clone)]
@@ -171,21 +176,80 @@ impl ShardClient {
     ) -> Result<A, RpcError> {
         let lost = |reason: String| RpcError::Unavailable { shard, reason };
         let map = self.cluster_view.map().ok_or_else(|| lost("no shard map yet".into()))?;
-        let mut last = lost("no replica responded".into());
         let leader = self.leaders.lock().expect("never poisoned").get(&shard).copied();
         let mut replicas = map.shard(shard).map(|shard| shard.replicas.clone()).unwrap_or_default();
         replicas.sort_by_key(|replica| Some(replica.node) != leader);
+        let mut calls = Vec::new();
         for replica in replicas {
             let Some(address) = self.cluster_view.address(replica.node) else { continue };
-            match client::call_pooled(&self.cluster_view, &address, path, request, TIMEOUT).await {
-                Ok(response) => {
-                    self.leaders.lock().expect("never poisoned").insert(shard, replica.node);
-                    return Ok(response);
-                }
-                Err(client::CallError::Refused(refusal)) => last = refusal,
-                Err(error) => last = lost(error.to_string()),
-            }
+            calls.push(async move {
+                let call =
+                    client::call_pooled(&self.cluster_view, &address, path, request, TIMEOUT);
+                call.await.map(|response| (replica.node, response))
+            });
         }
-        Err(last)
+        match first_success(calls).await {
+            Ok((node, response)) => {
+                self.leaders.lock().expect("never poisoned").insert(shard, node);
+                Ok(response)
+            }
+            Err(Some(client::CallError::Refused(refusal))) => Err(refusal),
+            Err(Some(error)) => Err(lost(error.to_string())),
+            Err(None) => Err(lost("no replica responded".into())),
+        }
+    }
+}
+
+/// Returns the first success, or else the last error. The next call starts when one has failed, or
+/// after [`PATIENCE`]; a slow call continues meanwhile.
+async fn first_success<T, E>(
+    calls: Vec<impl Future<Output = Result<T, E>>>,
+) -> Result<T, Option<E>> {
+    let (mut unsent, mut pending) = (calls.into_iter(), FuturesUnordered::new());
+    let mut last = None;
+    loop {
+        pending.extend(unsent.next());
+        match tokio::time::timeout(PATIENCE, pending.next()).await {
+            Ok(Some(Ok(response))) => return Ok(response),
+            Ok(Some(Err(error))) => last = Some(error),
+            Ok(None) => return Err(last),
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hung_replica_delays_the_next_only_briefly() {
+        let started = Instant::now();
+        let calls = vec![pending().boxed(), ready(Err(2)).boxed(), ready(Ok(3)).boxed()];
+        assert_eq!((first_success(calls).await, started.elapsed()), (Ok(3), PATIENCE));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_is_awaited_although_a_follower_refuses_first() {
+        let (answer, leader) = oneshot::channel();
+        let follower = async move {
+            answer.send(1).unwrap();
+            Err(2)
+        };
+        let calls = vec![leader.map(|answer| answer.map_err(|_| 0)).boxed(), follower.boxed()];
+        assert_eq!(first_success(calls).await, Ok(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_refusal_is_returned_at_once() {
+        let started = Instant::now();
+        let refusals = first_success::<(), _>(vec![ready(Err(1)), ready(Err(2))]).await;
+        assert_eq!((refusals, started.elapsed()), (Err(Some(2)), Duration::ZERO));
     }
 }
