@@ -9,6 +9,12 @@ pub const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Time to set up a connection before the attempt counts as failed.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same including the TLS handshake, because the kernel accepts connections for a hung router.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A router is pinged after this much silence, and abandoned if it does not answer within
+/// [`PING_TIMEOUT`]. Their sum leaves time to call another router before the default deadline.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extra time allowed after the deadline, so that the router's 503 or 504 response arrives before
 /// the client times out.
 pub(crate) const RESPONSE_GRACE: Duration = Duration::from_millis(500);

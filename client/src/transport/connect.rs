@@ -1,7 +1,6 @@
 //! Connection pools. HTTP/2 is the default, with or without TLS, and HTTP/1.1 is optional.
 
 use std::fmt;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -9,6 +8,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
+use super::timed::Timed;
 use crate::error::ArgumentError;
 use crate::limits;
 
@@ -18,7 +18,7 @@ type Connector = hyper_rustls::HttpsConnector<HttpConnector>;
 type Connector = HttpConnector;
 
 /// A pool of connections.
-pub(crate) type HttpClient = Client<Connector, Full<Bytes>>;
+pub(crate) type HttpClient = Client<Timed<Connector>, Full<Bytes>>;
 
 /// Starts a request. Inside an `async fn`, this call would compile hyper's client again in every
 /// crate that awaits it.
@@ -87,10 +87,9 @@ fn pool(protocol: Protocol, connector: Connector) -> HttpClient {
         .http2_initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
         .http2_initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
         .http2_max_frame_size(limits::FRAME_BYTES_MAX)
-        // Detects a router that vanished before the deadline of the call.
-        .http2_keep_alive_interval(Duration::from_secs(5))
-        .http2_keep_alive_timeout(Duration::from_secs(5))
-        .build(connector)
+        .http2_keep_alive_interval(limits::PING_INTERVAL)
+        .http2_keep_alive_timeout(limits::PING_TIMEOUT)
+        .build(Timed(connector))
 }
 
 #[cfg(not(feature = "tls"))]

@@ -10,6 +10,7 @@ mod connect;
 mod credentials;
 mod endpoints;
 mod retry;
+mod timed;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -141,6 +141,20 @@ async fn the_client_fails_over_to_the_next_router() {
 }
 
 #[tokio::test]
+async fn the_client_leaves_a_hung_router_before_its_default_deadline() {
+    // The kernel completes the connections that a stopped process never accepts.
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = hung.local_addr().expect("it is bound");
+    let router = Scripted::start(|_| async { json(200, value!({"outcome": "applied"})) }).await;
+    let delete = async |scheme: &str| {
+        let builder = Client::builder(format!("{scheme}://{address}")).endpoint(&router.url);
+        builder.build().expect("valid urls").delete("a").await.expect("the second answers");
+    };
+    tokio::join!(delete("http"), delete("https"));
+    assert_eq!(router.calls().len(), 2);
+}
+
+#[tokio::test]
 async fn a_zip_streams_over_both_http_versions_and_truncation_is_an_error() {
     for http1 in [false, true] {
         let router = Scripted::start(|call| async move {
