@@ -50,8 +50,9 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # the compatibility checks build earlier releases
-      - name: Install micromamba
+      - name: Install Rust, Node.js and micromamba
         run: |
-          conda create --yes --quiet --prefix "$RUNNER_TEMP/micromamba" --override-channels --channel conda-forge micromamba=2.9.0
-          sudo ln --symbolic "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin
+          rustup default 1.100
+          conda create --yes --quiet --prefix "$RUNNER_TEMP/tools" --override-channels --channel conda-forge micromamba=2.9.0 nodejs=26
+          sudo ln --symbolic --force "$RUNNER_TEMP"/tools/bin/{micromamba,node,npm} /usr/local/bin
       - run: ${{ matrix.command }}

@@ -40,7 +40,7 @@ jobs:
       - name: Build and scan
         run: |
           docker run --rm --volume "$PWD:/platbook" --workdir /platbook --env PLATBOOK_CACHE=/platbook/.cache \
-              --env CARGO_TARGET_DIR=/platbook/.cache/target rust:1.95-bookworm sh -ec '
+              --env CARGO_TARGET_DIR=/platbook/.cache/target rust:1.100-bookworm sh -ec '
                   git config --global --add safe.directory /platbook
                   make package DIST=/platbook/dist
                   ops/setup/cargo-deny.sh 0.20.2

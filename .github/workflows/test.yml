@@ -20,8 +20,9 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
-      - name: Install micromamba
+      - name: Install Rust, Node.js and micromamba
         run: |
-          conda create --yes --quiet --prefix "$RUNNER_TEMP/micromamba" --override-channels --channel conda-forge micromamba=2.9.0
-          sudo ln --symbolic "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin
+          rustup default 1.100
+          conda create --yes --quiet --prefix "$RUNNER_TEMP/tools" --override-channels --channel conda-forge micromamba=2.9.0 nodejs=26
+          sudo ln --symbolic --force "$RUNNER_TEMP"/tools/bin/{micromamba,node,npm} /usr/local/bin
       - run: .ci/run

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the build and test dependencies on Debian 12 or later. Rust must already be installed. If
-# nothing is missing, the script finishes in under a second.
+# Installs the build and test dependencies on Debian 12 or later. Rust must already be installed, and
+# for the tests Node.js too. If nothing is missing, the script finishes in under a second.
 #
 #   ops/setup/setup.sh           everything
 #   ops/setup/setup.sh build     the build dependencies of `platbook` and the demo
@@ -54,8 +54,6 @@ packages_of_tests() {
     have ip || missing+=(iproute2)
     have chromium || missing+=(chromium) # runs the console's browser tests
     have pebble || missing+=(pebble)     # issues certificates over ACME
-    have node || missing+=(nodejs)
-    have npm || missing+=(npm)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
 }
 
@@ -76,6 +74,16 @@ rust() {
             { have rustup && rustup component add "${component/fmt/rustfmt}" >&2; } ||
             die "cargo $component is missing; please run: rustup component add ${component/fmt/rustfmt}"
     done
+}
+
+# Debian's Node.js is older than the tests require, so it is not installed here.
+node_js() {
+    local wanted found
+    wanted=$(sed -n 's/.*"node": ">=\([0-9]*\)".*/\1/p' "$here/../../sinks/console/package.json")
+    have node && have npm || die "the tests need Node.js $wanted or newer, with npm; see https://nodejs.org"
+    found=$(node --print 'parseInt(process.versions.node)')
+    [ "$found" -ge "$wanted" ] ||
+        die "the tests need Node.js $wanted or newer, but found $(node --version); see https://nodejs.org"
 }
 
 # Installs a `duckdb` wrapper into the cache, with the Delta extension for warehouse tables.
@@ -122,8 +130,8 @@ link_rigs() {
 
 # Installs the console's browser test tools, its linter, and TypeScript with the libraries' types.
 browser_tools() {
-    local wanted="playwright-core@1.66.1 axe-core@4.14.1 oidc-provider@9.16.1" place="$cache/browser"
-    wanted+=" @biomejs/biome@2.6.11 typescript@7.1.2 lit-html@3.3.3 uplot@1.6.32"
+    local wanted="playwright-core@1.66.1 axe-core@4.14.2 oidc-provider@9.17.0" place="$cache/browser"
+    wanted+=" @biomejs/biome@2.6.13 typescript@7.1.2 lit-html@3.3.3 uplot@1.6.32"
     wanted+=" @types/leaflet@1.9.23 @types/topojson-client@3.1.5"
     [ "$(cat "$place/installed.txt" 2>/dev/null)" = "$wanted" ] && return 0
     say "installing the browser test tools into $place"
@@ -140,6 +148,7 @@ everything)
     "$here/setup.sh" tools
     ;;
 tools)
+    node_js
     system_packages
     python_tools
     link_rigs

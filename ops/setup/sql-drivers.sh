@@ -9,7 +9,6 @@ place=${PLATBOOK_CACHE:-$HOME/.cache/platbook}/node-postgres-$version
 
 packages=(libpostgresql-jdbc-java)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
-command -v npm >/dev/null || packages+=(nodejs npm)
 "$here/apt.sh" "${packages[@]}"
 
 if [ ! -e "$place/installed" ]; then
