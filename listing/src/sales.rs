@@ -84,7 +84,7 @@ impl Closing {
     /// Returns the door, area and price. Sources spell a street in their own ways, but two homes
     /// that close on one day hardly share all of these.
     fn terms(&self) -> Option<(u32, u32, u64)> {
-        Some((self.home.door()?, self.home.area, self.price?)).filter(|_| self.home.area > 0)
+        (self.home.area > 0).then_some((self.home.door()?, self.home.area, self.price?))
     }
 
     /// Returns whether nothing but the street's name sets two closings of equal terms apart.

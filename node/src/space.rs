@@ -128,7 +128,7 @@ impl Space {
         }
         let bytes: usize = payloads.map(charged_bytes).sum();
         let spend = |left: u64| left.checked_sub(bytes as u64);
-        self.grace_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
+        self.grace_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
     }
 
     fn update(&self, (free, total): (u64, u64), percent: u8, reserve: u64) {

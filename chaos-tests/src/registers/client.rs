@@ -65,7 +65,7 @@ impl Shared {
     fn stamp(&self) -> u64 {
         let now = now_ms();
         let next = |last: u64| Some(now.max(last + 1));
-        let last = self.last_stamp.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next);
+        let last = self.last_stamp.try_update(Ordering::SeqCst, Ordering::SeqCst, next);
         now.max(last.unwrap_or_default() + 1)
     }
 

@@ -27,7 +27,10 @@ mod going_down {
 
     nix::ioctl_read!(
         /// The kernel reads the argument, although the ioctl is declared as returning it.
-        shutdown, b'X', 125, u32
+        shutdown,
+        b'X',
+        125,
+        u32
     );
 }
 

@@ -91,7 +91,7 @@ codes! {
     TooOld = "too_old", 409, Message, "message too old";
     /// The object that a message points to does not exist.
     PointerMissing = "pointer_missing", 422, Message, "referenced object not found";
-    /// A `sent` too far ahead of the router's clock.
+    /// A `sent` too far ahead of the cluster's time.
     SentInFuture = "sent_in_future", 400, Request, "sent timestamp is in the future";
     /// A ZIP that is not five digits, ZIP+4 or `unknown`.
     BadZip = "bad_zip", 400, Request, "invalid ZIP";

@@ -137,6 +137,7 @@ mod tls {
                 Identity::open(source.clone(), IdentityUsage::Client).map_err(bad("files"))?;
             return identity.client_config().map_err(bad("versions"));
         }
+        #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -44,6 +44,7 @@ impl Authority {
     /// Configures an HTTP/2 server for `localhost` that requires certificates issued by `clients`.
     fn server(&self, clients: Option<&Authority>) -> Handshakes {
         let identity = self.issue("localhost");
+        #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()

@@ -41,6 +41,7 @@ pub(crate) struct Keys {
     pub(crate) by_name: Arc<WebPkiServerVerifier>,
 }
 
+#[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

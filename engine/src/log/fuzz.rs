@@ -93,7 +93,7 @@ fn header(kind: RoundKind, round: u64, previous: Span) -> RoundHeader {
 fn damaged(input: &[u8]) -> Vec<u8> {
     let sound = [1, 2, 1, 2, 3, 4, 3, b'a', b'b', b'c', 3, 0, 1, 2, 0, 0, 1, b'v'];
     let mut bytes = segment_of(&sound);
-    for change in input.chunks_exact(3) {
+    for change in input.as_chunks::<3>().0 {
         let at = usize::from(u16::from_le_bytes([change[0], change[1]])) % bytes.len();
         bytes[at] = change[2];
     }

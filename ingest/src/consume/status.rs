@@ -33,7 +33,7 @@ const RECEIVES_LEAST: u32 = 24 * 60 * 60 / BACK_SECONDS_MAX;
 pub(super) async fn watch_queue(ingest: Ingest) {
     let mut is_policy_known = false;
     let mut is_retention_known = false;
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         if !is_retention_known || round.is_multiple_of(DEPTHS_PER_RETENTION) {
             is_retention_known = check_retention(&ingest).await;
         }

@@ -32,7 +32,7 @@ async fn all_nodes_lose_power_at_once_and_nothing_acknowledged_is_missing() {
         cluster.put(&first, ZIP, b"{}").await;
         acknowledged.insert(first);
         let writing = async {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 let id = format!("listing-{loss}-{number}");
                 cluster.put(&id, ZIP, b"{}").await;
                 acknowledged.insert(id);

@@ -206,7 +206,7 @@ impl Index {
             let path = type_path(&block.self_ty).and_then(|path| self.resolve(&module, &path, 0));
             let Some(path) = path else { continue };
             // `impl<C> Decode<C>` is equivalent to `derive(Decode)`.
-            let traits = block.trait_.iter().map(|(_, name, _)| text(name));
+            let traits = block.trait_.iter().map(|(name, _)| text(name));
             self.add_facts(&path, "", traits.map(|name| name.replace(&text(&block.generics), "")));
             for item in &block.items {
                 let (member, facts) = match item {

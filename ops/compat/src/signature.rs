@@ -1,8 +1,8 @@
 //! Renders declarations without the details that callers cannot observe.
 
-use quote::ToTokens;
+use quote::{ToTokens, quote};
 use syn::punctuated::Punctuated;
-use syn::{Attribute, FnArg, Path, Signature, Token};
+use syn::{Attribute, FnArg, Path, Receiver, ReceiverKind, Signature, Token};
 
 /// Splits source text into identifiers and single punctuation characters.
 pub(crate) fn words(text: &str) -> Vec<&str> {
@@ -34,10 +34,22 @@ pub(crate) fn text(tokens: &impl ToTokens) -> String {
     text.replace(",>", ">").trim_end_matches(',').to_string()
 }
 
+/// Returns the type of a method's receiver, so that `&self` equals `self: &Self`.
+fn receiver_type(receiver: &Receiver) -> String {
+    let written = match &receiver.kind {
+        ReceiverKind::Reference(and, lifetime, mutability) => {
+            text(&quote!(#and #lifetime #mutability Self))
+        }
+        ReceiverKind::Typed(_, ty) => text(ty),
+        _ => "Self".to_string(),
+    };
+    written.replace("Self", "self")
+}
+
 /// Returns the facts about a function: its signature without names, and whether it is `const`.
 pub(crate) fn function(signature: &Signature) -> Vec<String> {
     let inputs = signature.inputs.iter().map(|input| match input {
-        FnArg::Receiver(receiver) => text(&receiver.ty).replace("Self", "self"),
+        FnArg::Receiver(receiver) => receiver_type(receiver),
         FnArg::Typed(argument) => text(&argument.ty),
     });
     let rendered = format!(

@@ -67,7 +67,7 @@ impl Projections {
         let bytes = out.len() - start;
         let take = |left: usize| left.checked_sub(key.bytes() + bytes);
         if bytes <= BYTES_MAX
-            && self.bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+            && self.bytes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
         {
             self.cache.put(key, Arc::new(Projection(out[start..].into())));
         }

@@ -61,7 +61,7 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = server.local_addr().unwrap();
         let url = format!("http://me:secret@{}", proxy.local_addr().unwrap());
-        let proxies = Some(Arc::new(Matcher::builder().all(url).build()));
+        let proxies = Some(Arc::new(Matcher::builder().all(url).build_strict().unwrap()));
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         let connector = Connector { tcp, proxies };

@@ -75,7 +75,7 @@ impl RegisterState {
         let old = self.old.iter().copied().collect();
         let view = RegisterView { alive, zip: self.zip, revision, died, old };
         let is_current = row.is_live() && row.revision() == revision;
-        is_stray(Some(&view).filter(|_| !self.is_unknown()), zip, row)
+        is_stray((!self.is_unknown()).then_some(&view), zip, row)
             || (is_current && !self.has_body_of(zip, row))
     }
 

@@ -114,7 +114,7 @@ impl Strings {
         let mut escaped = std::mem::take(&mut self.escaped);
         let mut backslashes = mask(block, |bytes| bytes.simd_eq(b'\\')) & !escaped;
         while backslashes != 0 {
-            let first = backslashes & backslashes.wrapping_neg();
+            let first = backslashes.isolate_lowest_one();
             escaped |= first << 1;
             self.escaped = first >> 63;
             backslashes &= !(first | escaped);

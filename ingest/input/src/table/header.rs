@@ -16,7 +16,7 @@ use crate::record::Limits;
 pub(crate) const HEAD_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of lines searched for the header, including empty ones.
 pub(crate) const HEAD_LINES_MAX: usize = 50;
-pub(super) const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Limits on the columns and characters shown in an error message.
 const SHOWN_MAX: usize = 20;
 const SHOWN_CHARS_MAX: usize = 60;

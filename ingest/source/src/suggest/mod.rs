@@ -155,7 +155,7 @@ fn add(profile: &mut Profile, json: &str) {
 }
 
 fn add_listed(profile: &mut Profile, json: &str) -> bool {
-    let page = Some(json).filter(|_| !profile.list.0.is_empty()).and_then(Object::parse);
+    let page = (!profile.list.0.is_empty()).then_some(json).and_then(Object::parse);
     let list = page.and_then(|page| page.at(&profile.list.0));
     list.and_then(|list| json::elements(list, |record| profile.add(record))).is_some()
 }

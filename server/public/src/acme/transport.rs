@@ -12,7 +12,6 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Limited};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use platbook_http::Client;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -29,7 +28,7 @@ pub(super) fn client(authorities: Option<&Path>) -> Result<Client> {
         roots.add(certificate?)?;
     }
     ensure!(!roots.is_empty(), "{} has no PEM certificate", file.display());
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crate::certificates::provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

@@ -120,6 +120,7 @@ impl Checker {
     }
 
     /// Returns the outcome to record, unless the email may be sent now.
+    #[expect(clippy::result_large_err, reason = "it is moved once for each email")]
     pub(crate) async fn admit(
         &self,
         batch: &Batch,
@@ -133,6 +134,7 @@ impl Checker {
     }
 
     /// Returns the current form of an email, or else the outcome to record for it.
+    #[expect(clippy::result_large_err, reason = "it is moved once for each email")]
     pub(crate) async fn render(
         &self,
         batch: &Batch,

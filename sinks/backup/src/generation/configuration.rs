@@ -5,7 +5,6 @@
 //! generation is gone, from which `platbook doctor` concludes that no part has a copy.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,11 +112,9 @@ impl Copier {
     }
 
     /// Runs until the future is dropped.
-    pub(crate) async fn run(&self) -> Infallible {
-        let Some(plan) = &self.plan else { return std::future::pending().await };
-        let Some(mount) = Mount::of(Path::new(&plan.generation)) else {
-            return self.copy(plan).await;
-        };
+    pub(crate) async fn run(&self) -> ! {
+        let Some(plan) = &self.plan else { std::future::pending::<!>().await };
+        let Some(mount) = Mount::of(Path::new(&plan.generation)) else { self.copy(plan).await };
         loop {
             let lost = async {
                 loop {
@@ -139,7 +136,7 @@ impl Copier {
         }
     }
 
-    async fn copy(&self, plan: &Plan) -> Infallible {
+    async fn copy(&self, plan: &Plan) -> ! {
         let mut opened = None;
         loop {
             let now = Clock::system().wall();

@@ -96,6 +96,7 @@ pub(crate) fn trusting(file: &Path) -> anyhow::Result<Client> {
         roots.add(certificate.context("the file is not valid PEM")?)?;
     }
     ensure!(!roots.is_empty(), "the file contains no PEM certificate");
+    #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

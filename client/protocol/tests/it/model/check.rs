@@ -65,7 +65,7 @@ impl World {
     fn has_stray_row(&self) -> bool {
         let Register { alive, zip, revision, died, ref old, .. } = self.register;
         let view = RegisterView { alive, zip, revision, died, old: old.iter().copied().collect() };
-        let view = Some(&view).filter(|_| !self.register.is_unknown());
+        let view = (!self.register.is_unknown()).then_some(&view);
         ZIPS.iter().zip(self.rows).any(|(zip, row)| row.is_some_and(|it| is_stray(view, *zip, it)))
     }
 

@@ -104,7 +104,7 @@ impl Config {
     fn attempt(&self, request: usize, if_match: Revision) -> Request {
         let (key, message) = self.requests[request];
         let plain = Admission { if_match: Some(if_match), keep_body: true, ..admission(message) };
-        let tag = Some(Tag::Key(WriteKey::from_bits(key))).filter(|_| !self.has(Mutation::NoKeys));
+        let tag = (!self.has(Mutation::NoKeys)).then_some(Tag::Key(WriteKey::from_bits(key)));
         Request::Writing(Coordination::tagged(plain, tag))
     }
 }
