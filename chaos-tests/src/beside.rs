@@ -11,8 +11,10 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Returns the path of a binary from the same build as the calling test.
 pub fn program(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap_or_default();
-    // Test binaries are in `deps`, and programs are in its parent directory.
-    test.ancestors().nth(2).unwrap_or(&test).join(name)
+    // Programs are in the directory of the profile, which Cargo locks. Test binaries are below it,
+    // at a depth that depends on the version of Cargo.
+    let profile = test.ancestors().find(|dir| dir.join(".cargo-lock").exists());
+    profile.unwrap_or(&test).join(name)
 }
 
 /// Returns the absolute form of a path that is relative to the calling test's package.

@@ -4,7 +4,7 @@
 #   ops/bench/optimised.sh TEST_BINARY [ARGUMENT...]
 set -euo pipefail
 
-# A test looks for programs in the parent of its own directory.
-copy=$(dirname "$1")/../../dist/tests/driver
+# A test looks for programs in the directory of the profile that contains it.
+copy=${CARGO_TARGET_DIR:?run this through make}/dist/tests/driver
 install -D "$1" "$copy"
 exec "$copy" "${@:2}"

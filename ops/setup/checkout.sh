@@ -39,7 +39,8 @@ if [ "${2:-}" = --record ]; then
 fi
 
 # A record says nothing about builds that ran after it, for example with Cargo alone.
-if [ -f "$record" ] && [ -n "$(find "$target"/*/.fingerprint -type f -newer "$record" -print -quit 2>/dev/null)" ]; then
+built_since() { find "$target"/*/build -maxdepth 4 -path '*/fingerprint/*' -newer "$1" -print -quit 2>/dev/null; }
+if [ -f "$record" ] && [ -n "$(built_since "$record")" ]; then
     rm "$record"
 fi
 if [ ! -f "$record" ]; then

@@ -58,7 +58,7 @@ fn simultaneous_runs_discard_an_outdated_record() {
     for round in 0..10 {
         let target = directory.path().join(format!("target-{round}"));
         finish(start(&root, &target));
-        let fingerprint = target.join("debug/.fingerprint/lib");
+        let fingerprint = target.join("debug/build/lib/0/fingerprint/lib");
         fs::create_dir_all(fingerprint.parent().unwrap()).unwrap();
         fs::write(&fingerprint, "").unwrap();
         let record = target.join("checkout.sources");

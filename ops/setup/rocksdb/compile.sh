@@ -60,7 +60,7 @@ progress() {
     while sleep 2; do # a short interval, so that no sleep outlives the build for long
         waited=$((waited + 2))
         [ $((waited % 20)) -eq 0 ] || continue
-        parts=$(find "$build" -path '*librocksdb-sys-*' -name '*.o' -size "+${own_object_kib}k" 2>/dev/null | wc -l)
+        parts=$(find "$build" -path '*/librocksdb-sys/*' -name '*.o' -size "+${own_object_kib}k" 2>/dev/null | wc -l)
         say "compiling RocksDB: $parts of about 22 parts"
     done
 }
