@@ -33,7 +33,8 @@ impl Authority {
             !domain.is_empty() && domain.chars().all(is_plain),
             "invalid --domain {domain:?}: use only a-z, 0-9, `-`, `.` and `_`"
         );
-        let key = KeyPair::generate()?;
+        // Bearer tokens are signed with ES256, which requires this curve.
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, "Platbook");
         // The name must be unique: verifiers look up issuers by name, and would otherwise check

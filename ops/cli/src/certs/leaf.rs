@@ -29,7 +29,7 @@ pub(super) fn issue(
         !name.is_empty() && name.chars().all(is_plain),
         "invalid certificate name {name:?}: use only letters, digits, `-`, `.` and `_`"
     );
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let hosts = hosts.iter().map(String::as_str).filter(|host| !LOOPBACK_HOSTS.contains(host));
     let hosts = LOOPBACK_HOSTS.into_iter().chain(hosts);
     let mut params = CertificateParams::new(hosts.map(str::to_string).collect::<Vec<_>>())?;

@@ -270,7 +270,7 @@ async fn refusal(order: &mut Order) -> Option<String> {
 
 /// Makes the self-signed certificate that proves control of `host` to the authority.
 fn proof(host: &str, digest: &[u8]) -> Result<CertifiedKey> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new([host.to_string()])?;
     params.custom_extensions.push(CustomExtension::new_acme_identifier(digest));
     let chain = vec![params.self_signed(&key)?.der().clone()];
