@@ -100,7 +100,7 @@ mod tests {
         );
         let cookie = issued.split(';').next().unwrap();
         let accepts = |key, cookie: &str, now| {
-            let line = format!("other=é; {cookie}").try_into().unwrap();
+            let line = format!("other=é; {cookie}").into_bytes().try_into().unwrap();
             let headers = HeaderMap::from_iter([(header::COOKIE, line)]);
             Signer::new(key, true).read::<Session>(&headers, now).is_some()
         };
