@@ -45,7 +45,7 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
             Some(node) if is_drain => {
                 let stop = json!({"node": node, "stop": true});
                 let stopped = order(&mut http, "drain", &stop).await;
-                drained = Some(node).filter(|_| !stopped);
+                drained = (!stopped).then_some(node);
             }
             None if is_drain => {
                 let node = 1 + rng.below(plan.nodes);
