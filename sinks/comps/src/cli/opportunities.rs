@@ -68,8 +68,8 @@ struct Filters {
     /// Include auctions, foreclosures and short sales
     #[arg(long)]
     distressed: bool,
-    /// `bargain` needs no repair; `renovation` is compared with the value after repair [default:
-    /// `underpriced`, which is any home that is cheap as it stands]
+    /// `bargain` needs no repair; `renovation` is compared with the estimate after repair
+    /// [default: `underpriced`, which is any home that is cheap as it stands]
     #[arg(long, value_parser = ["underpriced", "bargain", "renovation", "all"])]
     kind: Option<String>,
     /// Only homes with one of these caveats; may be repeated
