@@ -1,1 +1,3 @@
-//! Empty on purpose: building this package compiles the RocksDB archive that the workspace links.
+//! Building this package compiles the RocksDB archive that the workspace links.
+
+use rocksdb as _;
