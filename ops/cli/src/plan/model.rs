@@ -10,11 +10,11 @@ pub(crate) const ROUTER_US: (f64, f64) = (12.0, 8.0);
 /// Node CPU time per write and replica, in the same form as [`ROUTER_US`].
 pub(crate) const COPY_US: (f64, f64) = (12.0, 2.0);
 /// The additional CPU time in the router and in each replica for a change that arrives through a
-/// queue and is not cached, from `platbook bench feed`.
-pub(crate) const FEED_CHANGE_US: (f64, f64) = (37.0, 94.0);
+/// queue and is not cached, from `platbook bench feed`. It costs the router no more than an insert.
+pub(crate) const FEED_CHANGE_US: (f64, f64) = (0.0, 55.0);
 /// The same for a message that does not change its listing. The router receives only its digest, so
 /// this is its whole cost.
-pub(crate) const FEED_UNCHANGED_US: (f64, f64) = (8.0, 41.0);
+pub(crate) const FEED_UNCHANGED_US: (f64, f64) = (7.6, 20.0);
 /// SST bytes per byte of JSON.
 pub(crate) const TABLE_RATIO: f64 = 0.22;
 /// Compressed bytes in the log and on the network per byte of JSON.
@@ -24,9 +24,9 @@ pub(crate) const WAREHOUSE_RATIO: f64 = 0.24;
 /// The assumed log and table bytes for a message that does not change its listing.
 pub(crate) const UNCHANGED_BYTES: f64 = 250.0;
 /// Disk reads per replica for a change, from `platbook bench feed`.
-pub(crate) const READS_PER_CHANGE: f64 = 0.39;
+pub(crate) const READS_PER_CHANGE: f64 = 0.34;
 /// The same for a message that does not change its listing.
-pub(crate) const READS_PER_UNCHANGED: f64 = 0.048;
+pub(crate) const READS_PER_UNCHANGED: f64 = 0.05;
 /// The assumed size of a listing's register and row metadata.
 pub(crate) const METADATA_BYTES: f64 = 230.0;
 /// The share of a node's memory that caches table blocks.
