@@ -1,3 +1,1 @@
-//! Building this package compiles the RocksDB archive that the workspace links.
-
-use rocksdb as _;
+//! Empty on purpose: building this package compiles the RocksDB archive that the workspace links.
