@@ -2,6 +2,7 @@
 //! are synced and memtables are not on disk.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::model::random_entries;
@@ -13,11 +14,11 @@ fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &target),
-            false => {
-                fs::copy(entry.path(), target).unwrap();
-            }
+        if entry.file_type().unwrap().is_dir() {
+            copy(&entry.path(), &target);
+        } else if let Err(error) = fs::copy(entry.path(), target) {
+            // Obsolete files are deleted in the background, even after every compaction has ended.
+            assert_eq!(error.kind(), ErrorKind::NotFound, "{:?}: {error}", entry.path());
         }
     }
 }
@@ -25,7 +26,7 @@ fn copy(from: &Path, to: &Path) {
 /// Returns a copy of the store as a crash would leave it, and the copy's path.
 pub(super) fn crash(f: &Fixture) -> (Fixture, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    // Otherwise a compaction could delete files during the copy.
+    // Otherwise a compaction could replace live files during the copy.
     f.shard.inner.db().wait_for_background_work().unwrap();
     copy(f.dir.path(), dir.path());
     let store = Store::open(config(&dir)).unwrap();

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::future::Future;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,8 +157,9 @@ fn copy(from: &Path, to: &Path) {
         let to = to.join(entry.file_name());
         if entry.file_type().expect("a type").is_dir() {
             copy(&entry.path(), &to);
-        } else {
-            fs::copy(entry.path(), to).expect("it can be copied");
+        } else if let Err(error) = fs::copy(entry.path(), to) {
+            // RocksDB deletes obsolete files in the background.
+            assert_eq!(error.kind(), ErrorKind::NotFound, "{:?}: {error}", entry.path());
         }
     }
 }
