@@ -68,6 +68,12 @@ def cpu_percent(server: Server, seconds: int) -> dict[str, float]:
     return {name: round((after - before[name]) * scale, 2) for name, after in ticks().items()}
 
 
+def is_quiet(server: Server) -> bool:
+    percent = cpu_percent(server, 15)
+    print(f"percent of a core after the load: {percent}", file=sys.stderr)
+    return sum(percent.values()) < 20
+
+
 def generate(path: Path, country: Country, count: int) -> None:
     details = [json.loads("{" + text) for text in workload.DETAILS]
     lines = (line for chunk in country.listings(count) for line in chunk.splitlines())
@@ -151,8 +157,9 @@ def measure(server: Server, count: int, idle_seconds: int) -> list[str]:
     began = time.monotonic()
     await_history(server, count)
     report("trends_seconds", since(began))
-    # Indexing, valuing and compacting continue for a while after the load.
-    until("the work is done", lambda: sum(cpu_percent(server, 15).values()) < 20, PATIENCE_SECONDS)
+    # Indexing, valuing and compacting continue for a while after the load. Comps pauses for up to a minute
+    # before its last round of fits, so a shorter lull does not show that the work is done.
+    until("the work is done", lambda: all(is_quiet(server) for _ in range(5)), PATIENCE_SECONDS)
     idle = cpu_percent(server, idle_seconds)
     report("idle_percent", sum(idle.values()), idle)
     seconds = slowest(server, country)
