@@ -17,8 +17,9 @@ NOISE = Usage(cpu_us=20, written_bytes=500)
 CORES_MIN = 0.01
 STORE = ["nodes", "routers"]
 ALERTS = ["alerts", "PostgreSQL"]
-# The components for which the plan has a cost of batches.
-BATCHING = ["ingesters", "search", "comps", "alerts", "PostgreSQL", "console", "warehouse", "backup"]
+# The components for which the plan has a cost of batches. A console refreshes a region when a phase ends,
+# so `make bench-plan` measures its costs of changes.
+BATCHING = ["ingesters", "search", "comps", "alerts", "PostgreSQL", "warehouse", "backup"]
 # The number of comps replicas that store and score a change.
 HOLDERS = 2
 # The rig and the local queue stand in for the provider and the users.
@@ -104,7 +105,6 @@ def plan_inputs(results: Results, recorded: dict[str, float]) -> dict[str, float
         "comps_us_per_change": max(change("comps") - HOLDERS * scoring, 0) / parts["comps"].replicas + scoring,
         "comps_written_bytes_per_change": written("change", "comps") / HOLDERS,
         "comps_disk_bytes_per_listing": parts["comps"].disk_bytes / HOLDERS / settings.listings,
-        "console_us_per_change": change("console") / parts["console"].replicas,
         "console_us_per_request": cpu("request", "console"),
         "read_us": cpu("request", *STORE) * requests.requests / requests.listings_read,
         "store_us_per_batch": batching(*STORE),

@@ -35,6 +35,8 @@ SALES = range(100_000, 104_900)
 KB = len(home(0, FIRST_ZIP)) / 1e3
 # The most listings that an email shows.
 SHOWN_MAX = 20
+# The changes per second from which the plan counts the full cost of batches.
+STEADY_RATE = 100
 # The request headers of each format, by the prefix of its inputs.
 ZIP_FORMATS = {"zip": {}, "gzip": {"accept-encoding": "gzip"}, "frames": {"accept": "application/vnd.platbook.changes"}}
 Costs = dict[str, float]
@@ -278,6 +280,33 @@ def unwatched_changes(site: Bench) -> None:
     assert costs[1] <= 2 * costs[0]
 
 
+def console_costs(site: Bench) -> Costs:
+    """Measures a console while changes keep arriving. Once they stop, it refreshes its default ranking's
+    region, which costs the same after any number of changes."""
+    def edits(numbers: range) -> Iterable[str]:
+        return (home(n % OFFERS, 20_000 + n % 20, ListPrice=workload.value(n % OFFERS) - n) for n in numbers)
+
+    def trickle() -> None:
+        started = time.monotonic()
+        for n in range(0, 60 * STEADY_RATE, 2):
+            time.sleep(max(started + n / STEADY_RATE - time.monotonic(), 0))
+            site.write(edits(range(n, n + 2)))
+
+    site.start(nodes=1)
+    site.write(itertools.chain(workload.sales(range(OFFERS, 20 * LISTINGS_PER_ZIP), is_full=False),
+                               edits(range(OFFERS))))
+    search, comps = (site.serve(name, name, "--data", "NAME") for name in ("search", "comps"))
+    site.settle()
+    console = site.serve("console", "console", "--search", search.url, "--comps", comps.url, "--cache", "NAME")
+    site.settle()
+    client.call(console, "GET", "/api/rankings")
+    burst = site.cost(100_000, lambda: site.write(edits(range(OFFERS, OFFERS + 100_000))), settle=False)["console"]
+    refresh = site.cost(1e6, lambda: time.sleep(30))["console"]
+    print(f"the console used {refresh:.1f} s of CPU time after the burst", file=sys.stderr)
+    steady = site.cost(60 * STEADY_RATE, trickle, settle=False)["console"]
+    return {"console_us_per_change": burst, "console_batch_cores": max(steady - burst, 0) * STEADY_RATE / 1e6}
+
+
 def zip_costs(site: Bench) -> Costs:
     """Reads a full ZIP of sales in each format, after one write to it."""
     def read(headers: dict[str, str], is_cached: bool) -> int:
@@ -374,7 +403,7 @@ def main() -> None:
     parser.add_argument("--postgres", required=True, type=Path, help="PostgreSQL's bin directory")
     parser.add_argument("--costs", required=True, type=Path, help="the file of costs to update")
     parser.add_argument("--only", nargs="+",
-                        default=["warehouse", "market", "streams", "database", "events", "zips", "services"])
+                        default=["warehouse", "market", "streams", "console", "database", "events", "zips", "services"])
     options = parser.parse_args()
     isolate_environment()
 
@@ -391,6 +420,7 @@ def main() -> None:
         "warehouse": lambda site: record(warehouse_costs(site.platbook)),
         "market": lambda site: record(market_costs(site)),
         "streams": unwatched_changes,
+        "console": lambda site: record(console_costs(site)),
         "database": lambda site: record(database_costs(site, options.postgres)),
         "events": lambda site: record(event_costs(site, options.postgres)),
         "zips": lambda site: record(zip_costs(site)),
