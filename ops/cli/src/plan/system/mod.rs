@@ -28,6 +28,8 @@ const HOUR_SECONDS: f64 = 3_600.0;
 const HOLDERS: f64 = 2.0;
 /// The disk space that comps needs during a compaction, as a multiple of its rows.
 const COMPS_COMPACTION_FACTOR: f64 = 3.0;
+/// The Helm chart's default memory limit of a comps replica.
+const COMPS_MEMORY_BYTES_MAX: f64 = (4u64 << 30) as f64;
 /// The console's default limit on live streams.
 const CONSOLE_STREAMS_MAX: f64 = 12_000.0;
 /// The changes per second from which a service works in every one of its intervals.
@@ -313,6 +315,7 @@ impl System {
             .max(COMPS_COMPACTION_FACTOR * rows_bytes / self.machine.disk_bytes);
         let replicas = needed(divided.max(HOLDERS * scoring / left))
             .max(needed(machines).saturating_add(1))
+            .max(((bytes / COMPS_MEMORY_BYTES_MAX).ceil() as u64).saturating_add(1))
             .max(REPLICAS_MIN);
         let repeated = (self.per_change(self.cost.comps_us_per_change) - scoring) * replicas as f64;
         let comps = Component::new("comps", replicas, divided + repeated + self.feed_cores());
