@@ -11,6 +11,10 @@ use crate::{Check, Finding, Process, ScrapeError};
 
 const REPAIR_HOST: &str = "Start the host or repair the network. If it is lost, replace it as the \
                            production guide describes.";
+/// The end of the finding that a router's metrics give if one of its links is broken.
+const RELAYED: &str = " reaches a node only through another node";
+/// Separates the two ends of a broken link in a finding from the cluster's status.
+const CANNOT_REACH: &str = " cannot reach node ";
 
 /// A process, as one of those on its host.
 struct Resident {
@@ -21,7 +25,7 @@ struct Resident {
 }
 
 /// Replaces the findings that a lost host explains with one about the host, and those that show the
-/// same error in several processes with one that names them all.
+/// same error in several processes with one that names them all. A broken link is reported once.
 pub fn merge_by_cause(
     mut findings: Vec<Finding>,
     cluster: Option<&ClusterStatus>,
@@ -49,7 +53,39 @@ pub fn merge_by_cause(
         let finding = Problem.of(check, format!("Host {host} is unreachable"), REPAIR_HOST);
         findings.push(finding.with_detail(detail));
     }
+    remove_repeated_relay(&mut findings);
+    merge_directions(&mut findings);
     merge_equal_errors(findings, processes)
+}
+
+/// The router that answered the request for the status shows a broken link there and in its
+/// metrics. Keeps the first finding, which names the node.
+fn remove_repeated_relay(findings: &mut Vec<Finding>) {
+    let named = findings.iter().find_map(|finding| {
+        let (address, _) = finding.cause.strip_prefix("Router ")?.split_once(CANNOT_REACH)?;
+        Some(address.to_string())
+    });
+    let Some(address) = named else { return };
+    let is_relayed = |finding: &Finding| finding.cause.ends_with(RELAYED);
+    // A router knows only the address on which it listens, and its URL may have another.
+    let is_only_one = findings.iter().filter(|finding| is_relayed(finding)).count() == 1;
+    let has_address =
+        |finding: &Finding| finding.detail.as_deref().map(authority) == Some(address.as_str());
+    findings.retain(|finding| !(is_relayed(finding) && (is_only_one || has_address(finding))));
+}
+
+/// Merges the two findings about a pair of nodes of which neither reaches the other.
+fn merge_directions(findings: &mut Vec<Finding>) {
+    let mut kept: Vec<Finding> = Vec::new();
+    for finding in findings.drain(..) {
+        let ends = finding.cause.strip_prefix("Node ").and_then(|it| it.split_once(CANNOT_REACH));
+        let reverse = ends.map(|(from, to)| format!("Node {to}{CANNOT_REACH}{from}"));
+        match kept.iter_mut().find(|known| Some(&known.cause) == reverse.as_ref()) {
+            Some(known) => known.cause.push_str(" (also in the other direction)"),
+            None => kept.push(finding),
+        }
+    }
+    *findings = kept;
 }
 
 /// Returns whether the silence of a process explains a finding.
@@ -89,10 +125,15 @@ fn hosts<'a>(
     hosts
 }
 
+/// Returns the `HOST:PORT` of a URL.
+fn authority(address: &str) -> &str {
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    rest.split('/').next().unwrap_or_default()
+}
+
 /// Returns the host of a URL or of `HOST:PORT`.
 fn host(address: &str) -> &str {
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let authority = rest.split('/').next().unwrap_or_default();
+    let authority = authority(address);
     let has_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());
     authority.rsplit_once(':').filter(has_port).map_or(authority, |(host, _)| host)
 }
@@ -135,7 +176,7 @@ mod tests {
     use platbook_protocol::TimeMs;
 
     use super::*;
-    use crate::{Scrape, check_process};
+    use crate::{Scrape, check_cluster, check_process};
 
     const UP: &str = "platbook_build_info 1";
 
@@ -175,6 +216,42 @@ mod tests {
             let found = diagnose(&site, Vec::new());
             assert!(causes(&found).contains(&"The a service is not responding"), "{found:?}");
         }
+    }
+
+    /// Returns the findings for a cluster whose status has these problems.
+    fn reported(problems: &[&str]) -> Vec<Finding> {
+        let mut status = ClusterStatus::default();
+        status.problems.extend(problems.iter().map(ToString::to_string));
+        check_cluster(&Ok(status)).into_iter().filter(Finding::is_failure).collect()
+    }
+
+    #[test]
+    fn a_routers_broken_link_is_one_finding() {
+        let relayed = Some("platbook_router_nodes_relayed 1");
+        let other = "The router-b service reaches a node only through another node";
+        for (listens, other_page, others) in [
+            ("a:80", Some(UP), None),
+            ("0.0.0.0:80", Some(UP), None),
+            ("a:80", relayed, Some(other)),
+        ] {
+            let link = format!("{listens} cannot reach node 3 (c:1): node 1 relays its calls");
+            let site = [("router-a", "a", relayed), ("router-b", "b", other_page)];
+            let found = diagnose(&site, reported(&[&format!("router {link}")]));
+            let named = format!("Router {link}");
+            assert_eq!(causes(&found), Vec::from_iter(others.into_iter().chain([&*named])));
+        }
+        // The status of another router does not name the link.
+        let found = diagnose(&[("router-b", "b", relayed)], reported(&[]));
+        assert_eq!(causes(&found), [other]);
+    }
+
+    #[test]
+    fn a_link_between_nodes_that_is_broken_both_ways_is_one_finding() {
+        let links =
+            [(1, 3), (2, 3), (3, 2)].map(|(a, b)| format!("node {a} cannot reach node {b}"));
+        let found = diagnose(&[], reported(&links.each_ref().map(String::as_str)));
+        let both = "Node 2 cannot reach node 3 (also in the other direction)";
+        assert_eq!(causes(&found), ["Node 1 cannot reach node 3", both]);
     }
 
     #[test]
