@@ -38,3 +38,17 @@ impl Conditions {
         Ok(Conditions { activity, strategy })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_openapi_document_allows_the_longest_strategy() {
+        let document: Value = serde_json::from_str(include_str!("../api/openapi.json")).unwrap();
+        let limit = "/components/schemas/Search/allOf/1/properties/strategy/maxLength";
+        assert_eq!(document.pointer(limit), Some(&Value::from(BYTES_MAX)));
+    }
+}
