@@ -65,7 +65,8 @@ pub struct ImportArgs {
     /// Treat the snapshot as partial: listings that it lacks are not recorded as deleted
     #[arg(long, alias = "part")]
     partial: bool,
-    /// Maximum number or percentage of known listings that the snapshot may lack; default: 5%
+    /// Maximum number or percentage of known listings that the snapshot may lack
+    /// [default: 5%; in a small store, 20% but at most 100]
     #[arg(long, value_name = "N|N%")]
     max_deletes: Option<MaxDeletes>,
     /// Location of the tables
