@@ -50,9 +50,9 @@ pub(crate) struct ReconcileArgs {
     /// --as-of, so later feed changes take precedence
     #[arg(long)]
     pub(super) apply: bool,
-    /// Start time of the copy, for instance `2026-12-01T02:00:00Z`; default: now. Listings that
-    /// were created after it are extra, and --apply deletes them; those that were deleted after it
-    /// are missing, and --apply restores them
+    /// Start time of the copy, for instance `2026-12-01T02:00:00Z`. Without it, --apply deletes
+    /// the listings that were created since the copy began, and restores those that were deleted
+    /// since then [default: now]
     #[arg(long, value_name = "TIME", value_parser = time)]
     as_of: Option<TimeMs>,
     /// With --apply: replace different listings even if the store has newer versions
