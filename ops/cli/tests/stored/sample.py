@@ -15,6 +15,9 @@ from installation import Installation, address, changes, listings, put
 
 # Comps used to declare that its responses have no further fields, although a release can add some.
 CLOSED_RESPONSE = re.compile(r"comps components\.schemas\.\S+\.additionalProperties False")
+# Released limits, and the higher ones that must now be declared. Every earlier request still fits.
+STRATEGY_LENGTH = "alerts components.schemas.Search.allOf[].properties.strategy.maxLength"
+RAISED_LIMITS = {f"{STRATEGY_LENGTH} 1000": f"{STRATEGY_LENGTH} 4000"}
 
 
 def includes(found: Any, released: Any) -> bool:
@@ -98,6 +101,7 @@ class Sample(NamedTuple):
             return
         observed = self.observe(programs)
         files = [contract, *(contract.with_name(f"{name}-contract.txt") for name in self.covers)]
-        missing = sorted({line for file in files for line in file.read_text().splitlines()} - observed)
+        released = {line for file in files for line in file.read_text().splitlines()}
+        missing = sorted({RAISED_LIMITS.get(line, line) for line in released} - observed)
         missing = [line for line in missing if not CLOSED_RESPONSE.fullmatch(line)]
         assert not missing, "released interfaces are missing or changed:\n" + "\n".join(missing)
