@@ -1,6 +1,7 @@
 //! Sends one batch, and retries its transient failures.
 
 use std::collections::BTreeMap;
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use platbook_client::answer::{BulkAnswer, BulkResponseWithWarnings, Rejection};
@@ -12,6 +13,7 @@ use platbook_protocol::problem::{Code, ErrorClass};
 
 use super::batch::Batch;
 use crate::input::Place;
+use crate::screen::Screen;
 
 /// The initial retry delay, which doubles after each attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -92,7 +94,10 @@ pub(crate) async fn load_batch(
                 anyhow::anyhow!("{} lines are still pending", again.len())
             }
             // Retrying is idempotent because the listings and the timestamp are unchanged.
-            Err(error) if is_transient(&error) => error.into(),
+            Err(error) if is_transient(&error) => {
+                warn_of_retries(&error, sending.timeout);
+                error.into()
+            }
             Err(error) => return Err(error.into()),
         };
         if last_progress.elapsed() >= sending.timeout {
@@ -101,6 +106,17 @@ pub(crate) async fn load_batch(
         tracing::debug!(error = %failure, "retrying batch");
         tokio::time::sleep(backoff.next_delay(rand::random())).await;
     }
+}
+
+/// Shows the first failure that is retried. A wrong address would otherwise look like a hang.
+pub(super) fn warn_of_retries(error: &(dyn std::error::Error + 'static), timeout: Duration) {
+    // Concurrent batches all meet the same outage.
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        let seconds = timeout.as_secs();
+        let cause = platbook_client::error::chain(error);
+        Screen::new().say(&format!("warning: retrying for up to {seconds} s: {cause}"));
+    });
 }
 
 /// Whether a retry may succeed.

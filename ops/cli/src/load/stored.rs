@@ -8,6 +8,7 @@ use platbook_client::{Client, Listing, ListingId};
 use platbook_protocol::listing::Listing as Record;
 use platbook_protocol::problem::Code;
 
+use super::send::warn_of_retries;
 use crate::export::Listings;
 use crate::input::total_bytes;
 use crate::lookup::Request;
@@ -93,6 +94,7 @@ impl Stored {
                 }
                 Ok(_) => anyhow::bail!("the response lacks listings: it is not from a router"),
                 Err(error) if error.retryable() && last_progress.elapsed() < self.timeout => {
+                    warn_of_retries(&error, self.timeout);
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 Err(error) if error.retryable() => {

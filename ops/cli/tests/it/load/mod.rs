@@ -4,6 +4,7 @@ mod changes;
 mod export;
 mod feeds;
 mod ordering;
+mod outage;
 mod sources;
 mod spellings;
 
