@@ -15,6 +15,8 @@ const REPAIR_HOST: &str = "Start the host or repair the network. If it is lost, 
 const RELAYED: &str = " reaches a node only through another node";
 /// Separates the two ends of a broken link in a finding from the cluster's status.
 const CANNOT_REACH: &str = " cannot reach node ";
+/// The end of the finding about a replica that its leader's messages do not reach.
+const NO_CONTACT: &str = "it has no contact with a leader";
 
 /// A process, as one of those on its host.
 struct Resident {
@@ -54,6 +56,7 @@ pub fn merge_by_cause(
         findings.push(finding.with_detail(detail));
     }
     remove_repeated_relay(&mut findings);
+    merge_cut_off_replicas(&mut findings);
     merge_directions(&mut findings);
     merge_equal_errors(findings, processes)
 }
@@ -72,6 +75,26 @@ fn remove_repeated_relay(findings: &mut Vec<Finding>) {
     let has_address =
         |finding: &Finding| finding.detail.as_deref().map(authority) == Some(address.as_str());
     findings.retain(|finding| !(is_relayed(finding) && (is_only_one || has_address(finding))));
+}
+
+/// Moves the replicas that have lost their leader, on either end of a broken link between nodes,
+/// into the detail of the finding about that link.
+fn merge_cut_off_replicas(findings: &mut Vec<Finding>) {
+    let links = Vec::from_iter(findings.iter().filter_map(|finding| {
+        let (from, to) = finding.cause.strip_prefix("Node ")?.split_once(CANNOT_REACH)?;
+        let ends = [from, to].map(|node| format!(" on node {node}: {NO_CONTACT}"));
+        Some((finding.cause.clone(), ends))
+    }));
+    for (cause, ends) in links {
+        let count_before = findings.len();
+        findings.retain(|finding| !ends.iter().any(|end| finding.cause.ends_with(end)));
+        let count = count_before - findings.len();
+        let link = findings.iter_mut().find(|finding| finding.cause == cause);
+        if let Some(link) = link.filter(|_| count > 0) {
+            let detail = format!("Replicas without a leader on these nodes: {count}. Stop no node");
+            link.detail = Some(detail);
+        }
+    }
 }
 
 /// Merges the two findings about a pair of nodes of which neither reaches the other.
@@ -252,6 +275,27 @@ mod tests {
         let found = diagnose(&[], reported(&links.each_ref().map(String::as_str)));
         let both = "Node 2 cannot reach node 3 (also in the other direction)";
         assert_eq!(causes(&found), ["Node 1 cannot reach node 3", both]);
+    }
+
+    #[test]
+    fn a_broken_link_explains_the_cut_off_replicas_on_its_ends_only() {
+        let problems = [
+            "shard 0 is behind on node 2: it has no contact with a leader",
+            "shard 1 is behind on node 1: it has no contact with a leader",
+            "shard 2 is behind on node 12: it has no contact with a leader",
+            "shard 3 is behind on node 2: its disk is full",
+            "node 1 cannot reach node 2",
+            "node 2 cannot reach node 1",
+        ];
+        let found = diagnose(&[], reported(&problems));
+        let expected = [
+            "Shard 2 is behind on node 12: it has no contact with a leader",
+            "Shard 3 is behind on node 2: its disk is full",
+            "Node 1 cannot reach node 2 (also in the other direction)",
+        ];
+        assert_eq!(causes(&found), expected);
+        let detail = "Replicas without a leader on these nodes: 2. Stop no node";
+        assert_eq!(found[2].detail.as_deref(), Some(detail));
     }
 
     #[test]
