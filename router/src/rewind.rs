@@ -137,9 +137,30 @@ impl Witness {
                 self.leaders.read(shard, "system-history", deadline, encode).await?;
             return Ok(!has_all);
         }
-        let end = self.end_after(shard, self.seen(map, shard), deadline).await?;
-        self.ends().extend(end.map(|end| (shard, (map.incarnation, end))));
-        Ok(end.is_none())
+        loop {
+            let seen = self.seen(map, shard);
+            let Some(end) = self.end_after(shard, seen, deadline).await? else { return Ok(true) };
+            if self.advance(map, shard, seen, end) {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Remembers the `end` of a history that contains `seen`. Returns `false` if an overlapping
+    /// check has remembered a point that this history may lack, so that the leader must be asked
+    /// again. A call is retried while the nodes are down, and can therefore outlast a rewind.
+    fn advance(&self, map: &ShardMap, shard: ShardId, seen: Option<Point>, end: Point) -> bool {
+        let mut ends = self.ends();
+        if let Some(&(incarnation, known)) = ends.get(&shard) {
+            if incarnation > map.incarnation {
+                return true;
+            }
+            if incarnation == map.incarnation && seen != Some(known) && !covers(end, known) {
+                return false;
+            }
+        }
+        ends.insert(shard, (map.incarnation, end));
+        true
     }
 
     /// Returns the end of a shard's history, or `None` if that history lacks `seen`.
@@ -177,8 +198,7 @@ impl Witness {
     ) -> Result<(), ApiError> {
         let mut points: BTreeMap<ShardId, Point> = points(text, token).collect();
         points.retain(|shard, point| {
-            let covers = |end: Point| end.era == point.era && end.seq >= point.seq;
-            !(is_unused(*shard) && self.seen(map, *shard).is_some_and(covers))
+            !(is_unused(*shard) && self.seen(map, *shard).is_some_and(|end| covers(end, *point)))
         });
         self.confirm(points, |_| true, map, deadline).await
     }
@@ -252,6 +272,11 @@ impl Witness {
     }
 }
 
+/// Returns whether a history with this `end` is known to contain `point` without a call.
+fn covers(end: Point, point: Point) -> bool {
+    end.era == point.era && end.seq >= point.seq
+}
+
 /// Returns the shards whose presumed `leader` still leads, and whose replicas all end where the
 /// history was `seen` to end. A majority must say so, because a leader may have slept through a
 /// rewind.
@@ -286,11 +311,20 @@ fn points(text: &str, token: &Token) -> impl Iterator<Item = (ShardId, Point)> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use futures_util::future::BoxFuture;
     use platbook_protocol::Seq;
-    use platbook_protocol::internal::Era;
+    use platbook_protocol::internal::{Era, Eras};
     use platbook_protocol::map::{ClusterId, Node};
+    use platbook_protocol::rpc::RpcError;
+    use platbook_server::local_calls::{AnswerCalls, LocalCalls};
+    use platbook_tls::Dialer;
+    use tokio::net::TcpListener;
+    use tokio::sync::{mpsc, oneshot};
+    use tokio::task::JoinHandle;
 
     use super::*;
+    use crate::nodes::cluster_view::{ClusterView, LocalNode};
 
     const SEEN: Point = Point { era: Era(7), seq: Seq(5) };
 
@@ -314,5 +348,129 @@ mod tests {
             let other = Point { era: Era(era), seq: Seq(seq) };
             assert!(!is_skipped(&[(1, SEEN, true), (2, other, false)]), "{other:?}");
         }
+    }
+
+    /// A shard's history: the first change of each era, and the last change.
+    type History = (&'static [(u64, u32)], u64);
+
+    /// A [`CheckHistory`] that awaits its response.
+    struct Call(CheckHistory, oneshot::Sender<Option<Point>>);
+
+    impl Call {
+        fn respond(self, (starts, newest): History) {
+            let mut eras = Eras::default();
+            starts.iter().for_each(|(first, era)| eras.begin(Seq(*first), Era(*era)));
+            let end = Point { era: eras.current(), seq: Seq(newest) };
+            let has_seen = self.0.seen.is_none_or(|seen| eras.contains(seen, end.seq));
+            self.1.send(has_seen.then_some(end)).unwrap();
+        }
+    }
+
+    struct Leader(mpsc::Sender<Call>);
+
+    impl AnswerCalls for Leader {
+        fn answer(&self, name: &str, request: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+            assert_eq!(name, "history");
+            let (sender, end) = oneshot::channel();
+            self.0.try_send(Call(codec::decode(&request).unwrap(), sender)).unwrap();
+            Box::pin(async { Some(codec::encode(&Ok::<_, RpcError>(end.await.ok()?)).into()) })
+        }
+    }
+
+    /// A check whose first call has not been answered.
+    struct Check(JoinHandle<Result<bool, Failure>>, Call);
+
+    /// A witness of one shard, whose leader responds when the test says so.
+    struct Scene {
+        witness: Arc<Witness>,
+        map: ShardMap,
+        calls: mpsc::Receiver<Call>,
+        answered: usize,
+        _listener: TcpListener,
+    }
+
+    impl Scene {
+        async fn new() -> Scene {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let node = Node { id: NodeId(1), address: address.clone(), zone: String::new() };
+            let map =
+                ShardMap { level: Level::ERAS, ..ShardMap::initial(ClusterId(1), vec![node], 1) };
+            let (sender, calls) = mpsc::channel(1);
+            let local = LocalNode { address, calls: LocalCalls::default() };
+            local.calls.serve(Arc::new(Leader(sender)));
+            let view = Arc::new(ClusterView::new(&[], Dialer::default(), Some(local)));
+            view.adopt(map.clone(), None);
+            let leaders = Leaders::new(view, Arc::default());
+            let witness = Witness::new(leaders.clone(), Arc::new(Dictionaries::new(leaders)));
+            Scene { witness, map, calls, answered: 0, _listener: listener }
+        }
+
+        async fn begin(&mut self) -> Check {
+            let (witness, map) = (self.witness.clone(), self.map.clone());
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let task =
+                tokio::spawn(async move { witness.is_lost(&map, ShardId(1), deadline).await });
+            Check(task, self.calls.recv().await.unwrap())
+        }
+
+        /// Answers all calls of a check from `history`, and returns whether it finds a loss.
+        async fn finish(&mut self, Check(mut task, mut call): Check, history: History) -> bool {
+            loop {
+                call.respond(history);
+                self.answered += 1;
+                tokio::select! {
+                    is_lost = &mut task => return is_lost.unwrap().unwrap(),
+                    next = self.calls.recv() => call = next.unwrap(),
+                }
+            }
+        }
+
+        async fn check(&mut self, history: History) -> bool {
+            let check = self.begin().await;
+            self.finish(check, history).await
+        }
+    }
+
+    const SNAPSHOT: History = (&[(1, 7)], 5);
+    /// Successors of [`SNAPSHOT`] without and with a change of the leader.
+    const LATER: [History; 2] = [(&[(1, 7)], 9), (&[(1, 7), (6, 8)], 9)];
+
+    #[tokio::test]
+    async fn a_check_that_waits_through_a_rewind_finds_what_another_has_seen_meanwhile() {
+        let overtaken: History = (&[(1, 7), (6, 9)], 20);
+        for (lost, restored) in LATER.into_iter().flat_map(|l| [(l, SNAPSHOT), (l, overtaken)]) {
+            for has_seen_snapshot in [true, false] {
+                let mut scene = Scene::new().await;
+                assert!(!(has_seen_snapshot && scene.check(SNAPSHOT).await));
+                let slow = scene.begin().await;
+                assert!(!scene.check(lost).await);
+                assert!(scene.finish(slow, restored).await, "{lost:?}, then {restored:?}");
+                assert!(scene.check(restored).await, "the loss stands until it is declared");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_later_end_of_two_overlapping_checks_is_remembered() {
+        // Only an end in another era must be compared by the leader.
+        for (later, calls) in LATER.into_iter().zip([2, 3]) {
+            let mut scene = Scene::new().await;
+            let slow = scene.begin().await;
+            assert!(!scene.check(SNAPSHOT).await);
+            assert!(!scene.finish(slow, later).await);
+            assert_eq!(scene.answered, calls);
+            assert!(scene.check(SNAPSHOT).await, "{later:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_check_of_an_ended_incarnation_does_not_erase_an_end_of_the_next() {
+        let mut scene = Scene::new().await;
+        let slow = scene.begin().await;
+        scene.map.incarnation += 2;
+        assert!(!scene.check(LATER[0]).await);
+        assert!(!scene.finish(slow, SNAPSHOT).await);
+        assert!(scene.check(SNAPSHOT).await);
     }
 }
