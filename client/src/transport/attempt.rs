@@ -179,6 +179,8 @@ fn sort(status: StatusCode, headers: &HeaderMap, text: &[u8]) -> Failure {
     problem.lines = serde_json::from_slice(text).unwrap_or_default();
     if let (true, Some(place)) = (status.is_redirection(), header(LOCATION.as_str())) {
         problem.detail = format!("the response is not from a router; it redirects to {place}");
+    } else if let Some(detail) = describe_foreign(text) {
+        problem.detail = detail;
     }
     let may_have_applied = problem.lines.may_have_applied();
     // A router's errors always have a code. An error without one comes from a proxy, and the router
@@ -199,6 +201,22 @@ fn sort(status: StatusCode, headers: &HeaderMap, text: &[u8]) -> Failure {
         true => Failure::Final { error: Error::Refused(problem), may_have_applied },
         false => Failure::Retry { last: AttemptError::Answered(problem), may_have_applied, after },
     }
+}
+
+/// Describes the body of an error that no router can have sent, because it is not a JSON object.
+fn describe_foreign(body: &[u8]) -> Option<String> {
+    const QUOTE_BYTES_MAX: usize = 200;
+    let body = body.trim_ascii();
+    if body.is_empty() || body.starts_with(b"{") {
+        return None;
+    }
+    // The text goes to terminals and logs, where markup and control characters do not belong.
+    let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') && *byte != b'<';
+    let mut detail = "the response is not from a router".to_string();
+    if body.len() <= QUOTE_BYTES_MAX && body.iter().all(is_plain) {
+        detail += &format!("; it says {:?}", String::from_utf8_lossy(body));
+    }
+    Some(detail)
 }
 
 async fn collect(body: Incoming, bytes_max: usize) -> Result<Bytes, Source> {
@@ -230,6 +248,24 @@ mod tests {
                 "{status}: the request was not forwarded"
             );
         }
+    }
+
+    #[test]
+    fn an_error_of_another_server_is_quoted_only_if_it_is_one_short_line() {
+        let detail = |text: &str| {
+            let failure = sort(StatusCode::NOT_FOUND, &HeaderMap::new(), text.as_bytes());
+            let Failure::Final { error: Error::Refused(problem), .. } = failure else { panic!() };
+            problem.detail
+        };
+        assert_eq!(
+            detail("this is a storage node\n"),
+            "the response is not from a router; it says \"this is a storage node\""
+        );
+        for text in ["<html>Not found</html>", "two\nlines", "\u{1b}[2J", &"long ".repeat(100)] {
+            assert_eq!(detail(text), "the response is not from a router", "{text}");
+        }
+        assert_eq!(detail(r#"{"code":"not_found","detail":"no listing"}"#), "no listing");
+        assert_eq!(detail(""), "", "a router's body may have been cut off");
     }
 
     #[test]
