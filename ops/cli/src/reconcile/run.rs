@@ -147,7 +147,10 @@ pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
         tokio::task::block_in_place(|| {
             lines.iter().try_for_each(|line| store.add(&args, &parser, &copy, line))
         })?;
-        screen.progress(count, 0, &format!("{count} listings of the store have been read"));
+        // An empty shard sends an empty batch, which is no progress.
+        if count > 0 {
+            screen.progress(count, 0, &format!("{count} listings of the store have been read"));
+        }
     }
     store.notes(&args, &copy).iter().for_each(|note| screen.say(note));
     let (comparison, changes) =
