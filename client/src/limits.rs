@@ -48,6 +48,10 @@ pub(crate) const PART_BYTES: usize = 128 << 10;
 pub(crate) const PART_BYTES_MIN: usize = 32 << 10;
 /// Maximum number of parts decoded ahead of the caller.
 pub(crate) const PARTS_MAX: usize = 4;
+/// Number of consecutive connections without an event after which a change stream warns.
+pub(crate) const CHANGES_FRUITLESS_WARNING: u32 = 6;
+/// How long a member that has never connected tries to leave its group when it stops.
+pub(crate) const UNJOINED_LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change stream tries to reconnect by default, which is effectively forever.
 pub(crate) const CHANGES_RETRY_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// Maximum number of consecutive connections that may end in a gap before the stream fails.

@@ -16,8 +16,10 @@ use super::builder::Start;
 use super::event::Event;
 use super::follower::{Follower, GapDetection};
 use super::wire::{Control, Line};
-use crate::error::{AttemptError, Error, Source, source};
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, CHANGES_GAPS_MAX, CHANGES_RETRY_TIMEOUT};
+use crate::error::{AttemptError, Error, Source, chain, source};
+use crate::limits::{
+    BACKOFF_MAX, BACKOFF_MIN, CHANGES_FRUITLESS_WARNING, CHANGES_GAPS_MAX, CHANGES_RETRY_TIMEOUT,
+};
 use crate::token::Token;
 use crate::transport::{Call, Failure, Retry, Stopped, Transport, escape};
 
@@ -144,8 +146,12 @@ impl Changes {
         let after = Some(Backoff::new(BACKOFF_MIN, BACKOFF_MAX).ceiling_after(self.fruitless));
         self.fruitless += 1;
         let endpoint = self.settings.transport.attempts().endpoint().to_string();
+        let is_futile = self.fruitless == CHANGES_FRUITLESS_WARNING;
         let broken = |source| {
             let last = AttemptError::Broken { endpoint, source };
+            if is_futile {
+                tracing::warn!(error = chain(&last), "the change stream keeps breaking; retrying");
+            }
             Link::Closed(Some(Failure::Retry { last, may_have_applied: false, after }))
         };
         match ended {
@@ -180,15 +186,22 @@ impl From<DisconnectReason> for Ended {
     }
 }
 
-/// Opens a connection, after a pause if the last one failed.
+/// Opens a connection, after a pause if the last one failed. Warns once if that takes longer than
+/// a call may, because a wrong address would otherwise look like a store without changes.
 pub(super) async fn connect(
     transport: Transport,
     call: Call,
     mut retry: Retry,
     mut failure: Option<Failure>,
 ) -> Result<Response<Incoming>, Stopped> {
+    let mut warns_at = Some(Instant::now() + transport.deadline());
     loop {
         if let Some(failure) = failure.take() {
+            if let Failure::Retry { last, .. } = &failure
+                && warns_at.take_if(|at| *at <= Instant::now()).is_some()
+            {
+                tracing::warn!(error = chain(last), "cannot open the change stream; retrying");
+            }
             retry.pause(failure).await?;
         }
         let until = (Instant::now() + transport.deadline()).min(retry.until());

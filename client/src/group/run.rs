@@ -19,7 +19,7 @@ use super::hold::{Dropped, Unacknowledged};
 use super::{Batch, Group, Handler};
 use crate::changes::{Deliveries, Delivery};
 use crate::error::{Error, Source, WriteError};
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, HANDLER_PAUSE_MAX};
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, HANDLER_PAUSE_MAX, UNJOINED_LEAVE_TIMEOUT};
 use crate::problem::Problem;
 use crate::token::Token;
 use crate::transport::Call;
@@ -70,6 +70,7 @@ impl Group {
         let mut stop = pin!(stop);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut last = None;
+        let mut has_joined = false;
         loop {
             let began = Instant::now();
             let opened = async {
@@ -81,6 +82,7 @@ impl Group {
             let Some(opened) = unless(stop.as_mut(), opened).await else { break };
             let ended = match opened {
                 Ok(deliveries) => {
+                    has_joined = true;
                     self.follow(deliveries, &mut handler, &mut last, stop.as_mut()).await?
                 }
                 Err(Error::Refused(problem)) if will_pass(&problem) => Ended::Broken,
@@ -101,7 +103,10 @@ impl Group {
                 }
             }
         }
-        if let Err(error) = self.client.admin().remove(self.member_path()).await {
+        // An unanswered attempt may have joined, but a wrong address must not delay the shutdown.
+        let limit = if has_joined { Duration::MAX } else { UNJOINED_LEAVE_TIMEOUT };
+        let client = self.client.with_deadline(self.client.transport.deadline().min(limit));
+        if let Err(error) = client.admin().remove(self.member_path()).await {
             tracing::debug!(%error, "leaving the group failed; the session will expire");
         }
         Ok(())

@@ -61,4 +61,5 @@ mod tokens;
 mod traces;
 mod transcripts;
 mod truth;
+mod wrong_address;
 mod zip_cache;
