@@ -10,7 +10,7 @@ use platbook_protocol::{ListingId, NodeId, ReplicaId, ShardId, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::client::{Client, JSON, NDJSON, is_not_found};
+use crate::client::{Client, JSON, NDJSON, is_not_found, written};
 use crate::error::{AttemptError, Error, UnknownOutcome, WriteError, source};
 use crate::transport::{Call, escape};
 use crate::zip::ZipListings;
@@ -247,7 +247,9 @@ impl Admin {
     pub(crate) async fn remove(&self, path: String) -> Result<(), WriteError> {
         let (headers, body) = (HeaderMap::new(), Bytes::new());
         let call = Call { method: Method::DELETE, path, headers, body };
-        self.client.transport.write(&call).await.map(|_| ())
+        let response = self.client.transport.write(&call).await?;
+        // A router sends no content. A page comes from another server, which may ignore the method.
+        if response.body.is_empty() { Ok(()) } else { written::<Value>(&response).map(drop) }
     }
 
     async fn page(&self, path: &str, limit: u32, cursor: Option<&str>) -> Result<Page, Error> {

@@ -166,7 +166,7 @@ impl Client {
 }
 
 /// Parses the response to a write. An unparsable response is reported as an unknown outcome.
-fn written<T: DeserializeOwned>(response: &RawResponse) -> Result<T, WriteError> {
+pub(crate) fn written<T: DeserializeOwned>(response: &RawResponse) -> Result<T, WriteError> {
     serde_json::from_slice(&response.body).map_err(|source| {
         let last = AttemptError::BadAnswer { source: crate::error::source(source) };
         UnknownOutcome { attempts: 1, last, write: None }.into()

@@ -37,6 +37,19 @@ async fn an_interrupted_write_is_retried_with_the_same_timestamp() {
 }
 
 #[tokio::test]
+async fn a_page_from_another_server_does_not_confirm_a_deletion() {
+    let server = Scripted::start(|call| async move {
+        let body = if call.number == 1 { "<html>Welcome</html>" } else { "" };
+        Ok(http::Response::new(body.into()))
+    })
+    .await;
+    let group = client(&server).group("g");
+    let error = group.delete().await.expect_err("a page is no confirmation");
+    assert!(matches!(error, WriteError::Unknown(_)), "{error}");
+    group.delete().await.expect("a response without content is one");
+}
+
+#[tokio::test]
 async fn a_possibly_applied_write_stays_unknown() {
     let router = Scripted::start(|call| async move {
         match call.number {
