@@ -149,7 +149,7 @@ pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
         })?;
         // An empty shard sends an empty batch, which is no progress.
         if count > 0 {
-            screen.progress(count, 0, &format!("{count} listings of the store have been read"));
+            screen.progress(count, 0, &format!("{count} listings of the store read so far"));
         }
     }
     store.notes(&args, &copy).iter().for_each(|note| screen.say(note));
