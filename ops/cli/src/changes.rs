@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use futures_util::FutureExt;
 use platbook_client::changes::{Change, ChangeOp, Changes, Event, Filter, FilterTransition, Start};
-use platbook_client::{ClientFlags, ShardId, Token, Zip};
+use platbook_client::{ClientFlags, Error, Problem, ShardId, Token, Zip};
+use platbook_protocol::problem::Code;
 use platbook_server::internal::durable;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -129,7 +130,7 @@ pub(crate) async fn run(args: ChangesArgs, stop: CancellationToken) -> anyhow::R
                 event
             }
         };
-        let Some(event) = event? else { break };
+        let Some(event) = event.map_err(|error| with_remedy(error, &args))? else { break };
         printer.event(&event)?;
         printed += u64::from(matches!(event, Event::Change(_)));
         unsaved += 1;
@@ -139,6 +140,21 @@ pub(crate) async fn run(args: ChangesArgs, stop: CancellationToken) -> anyhow::R
     }
     unsaved += 1;
     save_position(&args, &changes, &mut unsaved)
+}
+
+/// Names the file of a token that will never be accepted again, because it overrides `--from`.
+fn with_remedy(error: Error, args: &ChangesArgs) -> anyhow::Error {
+    let is_lost = matches!(
+        error.problem().and_then(Problem::known_code),
+        Some(Code::TokenIncarnation | Code::TokenCluster | Code::TokenFuture)
+    );
+    match args.position.as_ref().filter(|path| is_lost && path.exists()) {
+        Some(path) => anyhow!(
+            "{error}\nhint: to start again from a snapshot, delete {} and pass --from beginning",
+            path.display()
+        ),
+        None => error.into(),
+    }
 }
 
 fn open(args: &ChangesArgs) -> anyhow::Result<Changes> {

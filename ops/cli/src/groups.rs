@@ -1,10 +1,11 @@
 //! `platbook group`: manages consumer groups, whose members divide the shards among themselves.
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use platbook_client::changes::Start;
 use platbook_client::group::{Batch, Group, GroupOptions};
-use platbook_client::{ClientFlags, Token};
+use platbook_client::{ClientFlags, Problem, Token};
 use platbook_protocol::group::owner::IDENTITY_BYTES_MAX;
+use platbook_protocol::problem::Code;
 use platbook_protocol::status::{GroupStatus, GroupSummary};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -255,7 +256,16 @@ async fn follow(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()>
         }
         async { printed }
     };
-    Ok(group.run_until(handler, stop.cancelled()).await?)
+    group.run_until(handler, stop.cancelled()).await.map_err(|error| {
+        match error.problem().and_then(Problem::known_code) {
+            Some(Code::GroupNotFound | Code::TokenIncarnation) => anyhow!(
+                "{error}\nhint: a restore or a rewind deletes all groups; to start from a \
+                 snapshot, run `platbook group create {} --from beginning`",
+                args.of.name
+            ),
+            _ => error.into(),
+        }
+    })
 }
 
 const GROUPS: [Column; 7] = [
