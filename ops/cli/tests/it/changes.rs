@@ -1,7 +1,6 @@
 //! Tests the change stream over HTTP against a real cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 
 use crate::installation::{ZIPS, cluster, command, listing};
 use futures_util::StreamExt;
@@ -282,18 +281,11 @@ async fn each_invalid_token_is_rejected_with_its_error_code() {
     let position = dir.path().join("position").display().to_string();
     std::fs::write(&position, &earlier).expect("written");
     let stale = ["--position", &position, "--from", "beginning", "--until-now"];
-    let remedy = format!("delete {position}");
-    for (name, args, remedy) in [
-        ("changes", &stale[..], remedy.as_str()),
-        ("group", &["follow", "gone"], "platbook group create gone"),
-    ] {
-        let router = format!("http://{}", cluster.router_address);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_platbook"));
-        let output = command.arg(name).args(args).args(["--router", &router]).output();
-        let output = output.expect("the command runs");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(1) && said.contains(remedy), "{said}");
-    }
+    let output = command(&cluster, "changes").args(stale).output().expect("the command runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains(&format!("delete {position}")), "{said}");
+    std::fs::remove_file(&position).expect("the file exists");
+    assert!(follow(&cluster, &stale).contains("L00000"), "the remedy works");
     let cases = [
         ("x".to_string(), 400, "bad_token"),
         (good[..good.len() - 2].to_string(), 400, "bad_token"),

@@ -142,6 +142,8 @@ async fn the_suggestions_of_client_commands_work() {
     run(&suggested(&error("group show none"), "group list"));
     write("all.ndjson", &Vec::from_iter((0..200).map(|number| listing(number, 1))).join("\n"));
     run(&suggested(&error("put all.ndjson"), "load"));
+    run(&suggested(&error("group follow lost"), "group create"));
+    assert!(run("group follow lost --limit 1").contains("resync-begin"));
     for line in ["load --dry-run all.ndjson", "suspects", "cluster status"] {
         run(line);
     }
