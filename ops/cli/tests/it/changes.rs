@@ -1,6 +1,7 @@
 //! Tests the change stream over HTTP against a real cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use crate::installation::{ZIPS, cluster, command, listing};
 use futures_util::StreamExt;
@@ -256,6 +257,18 @@ async fn refused(cluster: &Cluster, query: &str) -> (u16, String) {
     (response.status, problem["code"].as_str().unwrap_or_default().to_string())
 }
 
+/// Checks that a position file with a lost `token` is refused with a remedy that works.
+fn assert_stale_position_is_named(cluster: &Cluster, dir: &Path, token: &str) {
+    let position = dir.join("position").display().to_string();
+    std::fs::write(&position, token).expect("written");
+    let stale = ["--position", &position, "--from", "beginning", "--until-now"];
+    let output = command(cluster, "changes").args(stale).output().expect("the command runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains(&format!("delete {position}")), "{said}");
+    std::fs::remove_file(&position).expect("the file exists");
+    assert!(follow(cluster, &stale).contains("L00000"), "the remedy works");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_invalid_token_is_rejected_with_its_error_code() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -278,14 +291,7 @@ async fn each_invalid_token_is_rejected_with_its_error_code() {
         let cursor = b"no key of a row".to_vec();
         token.shards.insert(ShardId(1), Position::State { seq: Seq(0), cursor });
     });
-    let position = dir.path().join("position").display().to_string();
-    std::fs::write(&position, &earlier).expect("written");
-    let stale = ["--position", &position, "--from", "beginning", "--until-now"];
-    let output = command(&cluster, "changes").args(stale).output().expect("the command runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains(&format!("delete {position}")), "{said}");
-    std::fs::remove_file(&position).expect("the file exists");
-    assert!(follow(&cluster, &stale).contains("L00000"), "the remedy works");
+    assert_stale_position_is_named(&cluster, dir.path(), &earlier);
     let cases = [
         ("x".to_string(), 400, "bad_token"),
         (good[..good.len() - 2].to_string(), 400, "bad_token"),
