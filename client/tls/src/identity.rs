@@ -17,7 +17,8 @@ use tracing::{info, warn};
 
 use crate::certificate::Certificate;
 use crate::error::TlsError;
-use crate::keys::{Keys, provider};
+use crate::internal::provider;
+use crate::keys::Keys;
 use crate::role::{PeerCertificate, Role, Roles};
 use crate::source::{IdentityUsage, Source};
 use crate::stream::Stream;

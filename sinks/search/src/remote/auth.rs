@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use http::{HeaderValue, Request, header};
@@ -96,8 +95,7 @@ pub(crate) fn trusting(file: &Path) -> anyhow::Result<Client> {
         roots.add(certificate.context("the file is not valid PEM")?)?;
     }
     ensure!(!roots.is_empty(), "the file contains no PEM certificate");
-    #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = platbook_tls::internal::provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
