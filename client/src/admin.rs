@@ -10,7 +10,7 @@ use platbook_protocol::{ListingId, NodeId, ReplicaId, ShardId, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::client::{Client, JSON, NDJSON, is_not_found, written};
+use crate::client::{Client, JSON, NDJSON, is_not_found};
 use crate::error::{AttemptError, Error, UnknownOutcome, WriteError, source};
 use crate::transport::{Call, escape};
 use crate::zip::ZipListings;
@@ -246,10 +246,7 @@ impl Admin {
     /// Deletes the resource at an administrative path.
     pub(crate) async fn remove(&self, path: String) -> Result<(), WriteError> {
         let (headers, body) = (HeaderMap::new(), Bytes::new());
-        let call = Call { method: Method::DELETE, path, headers, body };
-        let response = self.client.transport.write(&call).await?;
-        // A router sends no content. A page comes from another server, which may ignore the method.
-        if response.body.is_empty() { Ok(()) } else { written::<Value>(&response).map(drop) }
+        self.client.write_confirmed(&Call { method: Method::DELETE, path, headers, body }).await
     }
 
     async fn page(&self, path: &str, limit: u32, cursor: Option<&str>) -> Result<Page, Error> {

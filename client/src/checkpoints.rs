@@ -136,7 +136,7 @@ impl Checkpoints {
             serde_json::to_vec(&Replacement { expected, version: version.to_string(), value })?;
         let headers = [(CONTENT_TYPE, JSON)].into_iter().collect();
         let call = Call { method: Method::PUT, path: path(name), headers, body: body.into() };
-        self.client.transport.write(&call).await?;
+        self.client.write_confirmed(&call).await?;
         Ok(CheckpointVersion(version))
     }
 

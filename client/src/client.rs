@@ -7,7 +7,7 @@ use http::{HeaderValue, StatusCode};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ListingId, Revision, Zip};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::value::RawValue;
 
 use crate::admin::Admin;
@@ -163,10 +163,17 @@ impl Client {
         let response = self.transport.write(call).await?;
         written(&response)
     }
+
+    /// Makes a write that has no result.
+    pub(crate) async fn write_confirmed(&self, call: &Call) -> Result<(), WriteError> {
+        let response = self.transport.write(call).await?;
+        // A router sends no content. A page comes from another server, which may ignore the method.
+        if response.body.is_empty() { Ok(()) } else { written::<IgnoredAny>(&response).map(drop) }
+    }
 }
 
 /// Parses the response to a write. An unparsable response is reported as an unknown outcome.
-pub(crate) fn written<T: DeserializeOwned>(response: &RawResponse) -> Result<T, WriteError> {
+fn written<T: DeserializeOwned>(response: &RawResponse) -> Result<T, WriteError> {
     serde_json::from_slice(&response.body).map_err(|source| {
         let last = AttemptError::BadAnswer { source: crate::error::source(source) };
         UnknownOutcome { attempts: 1, last, write: None }.into()

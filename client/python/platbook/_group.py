@@ -11,7 +11,7 @@ from . import _token
 from ._connections import log
 from ._errors import BrokenStream, InvalidArgument, PlatbookError, Refused, Unavailable
 from ._events import Change, deliveries
-from ._json import encode, present, segment
+from ._json import decode_object, encode, present, segment
 from ._process import Process
 from ._recovery import HEARTBEAT_S, IDLE_BATCH_S, Reconnector, current_history, is_lost
 from ._transport import JSON, Call, Transport
@@ -75,7 +75,9 @@ class Group:
     def delete(self) -> None:
         """Deletes the group, so that the store no longer retains changes for it."""
         try:
-            self._router.write(Call("DELETE", self._path()), lambda *_: None, in_doubt=False)
+            # A router sends no content. A page comes from another server.
+            call = Call("DELETE", self._path())
+            self._router.write(call, lambda body, _: decode_object(body or b"{}"), in_doubt=False)
         except PlatbookError as error:
             # An attempt whose response was lost may have deleted it.
             refusal = error if isinstance(error, Refused) else error.__cause__

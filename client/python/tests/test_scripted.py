@@ -114,6 +114,12 @@ class Writes(Scripted):
                 self.serve(*responses).delete("a", only_if=7)
             self.assertIs(type(caught.exception), expected, responses)
 
+    def test_a_page_from_another_server_does_not_confirm_a_deletion(self) -> None:
+        group = self.serve((200, b"<html>Welcome</html>"), (204, b"")).group("g")
+        with self.assertRaises(platbook.UnknownOutcome):
+            group.delete()
+        group.delete()
+
     def test_an_unknown_write_stays_unknown_until_it_succeeds(self) -> None:
         refused = (507, {"code": "disk_full"})
         client = self.serve(LOST, refused, refused, APPLIED)

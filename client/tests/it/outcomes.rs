@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::scripted::{Reply, Scripted, json, problem};
+use platbook_client::internal::{CheckpointError, Checkpoints};
 use platbook_client::{Client, Error, Outcome, Revision, WriteError};
 use serde_json::json as value;
 
@@ -47,6 +48,19 @@ async fn a_page_from_another_server_does_not_confirm_a_deletion() {
     let error = group.delete().await.expect_err("a page is no confirmation");
     assert!(matches!(error, WriteError::Unknown(_)), "{error}");
     group.delete().await.expect("a response without content is one");
+}
+
+#[tokio::test]
+async fn a_page_from_another_server_does_not_confirm_a_checkpoint() {
+    let server = Scripted::start(|call| async move {
+        let body = if call.number == 1 { "<html>Welcome</html>" } else { "" };
+        Ok(http::Response::new(body.into()))
+    })
+    .await;
+    let checkpoints = Checkpoints::new(&client(&server));
+    let error = checkpoints.put("c", None, &1).await.expect_err("a page is no confirmation");
+    assert!(matches!(error, CheckpointError::Write(WriteError::Unknown(_))), "{error}");
+    checkpoints.put("c", None, &1).await.expect("a response without content is one");
 }
 
 #[tokio::test]
