@@ -299,6 +299,7 @@ interface Ranking {
   zips: RankedPlace[];
   until: string | null;
   pending: number;
+  unchecked: number;
   partial: boolean;
 }
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::change::{ChangeInterval, Indexes};
-use super::recent::{self, Home, Recent, YEAR_DAYS};
+use super::recent::{self, Home, Loaded, Recent, YEAR_DAYS};
 use super::region::{self, Region};
 use super::statistics::{self, Row, median, median_f64};
 use super::supply;
@@ -47,6 +47,8 @@ pub(crate) struct Ranking {
     until: Option<String>,
     /// The number of ZIPs that are still to be read. Until it is 0, there are no places.
     pending: usize,
+    /// The number of ZIPs whose figures are from an earlier read, and may lack later changes.
+    unchecked: usize,
     /// Whether the region has more ZIPs than were ranked.
     partial: bool,
 }
@@ -179,14 +181,14 @@ pub(crate) async fn rankings(
     let today = app.today();
     let (loaded, flagged) =
         tokio::join!(recent::read_all(&app, &wanted, today), flagged(&app, &zips));
-    let loaded = loaded?;
+    let Loaded { zips: loaded, unchecked } = loaded?;
     if loaded.len() < wanted.len() {
         return Ok(Json(Ranking { pending: wanted.len() - loaded.len(), ..Ranking::default() }));
     }
     let survey = Survey { zips, loaded, named, home_type, flagged };
     let ranking = blocking(move || survey.rank(today)).await;
     let ranking = ranking.map_err(|lost| ApiError::new(Code::Internal, lost.to_string()))?;
-    Ok(Json(Ranking { partial: is_partial, ..ranking }))
+    Ok(Json(Ranking { partial: is_partial, unchecked, ..ranking }))
 }
 
 #[cfg(test)]

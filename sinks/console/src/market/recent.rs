@@ -5,16 +5,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_listing::{Date, Market};
 use platbook_protocol::Zip;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::mirrors;
 use super::statistics::{self, Row, Stage};
-use super::version::Version;
+use super::version::{Head, Version};
 use crate::app::App;
 use crate::cache::Cache;
 use crate::reply::ApiResult;
@@ -26,6 +27,8 @@ const READ_TIME: Duration = Duration::from_secs(5);
 /// The age up to which an extract is used without a check, if there is no time for one. A ranking
 /// of ZIPs that change faster than they can be read would otherwise never complete.
 const UNCHECKED_AGE_MAX: Duration = Duration::from_secs(300);
+/// How long a ranking waits for a store that confirms no progress, before it uses its extracts.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
 const CONCURRENT_READS: usize = 8;
 pub(super) const YEAR_DAYS: i32 = 365;
@@ -141,25 +144,69 @@ pub(super) async fn read(app: &App, zip: Zip, today: Date) -> ApiResult<Recent> 
     Ok(homes)
 }
 
-/// Returns the recent homes of each ZIP in the given order, without the ZIPs for which there was no
-/// time.
-pub(super) async fn read_all(app: &App, zips: &[Zip], today: Date) -> ApiResult<Vec<Recent>> {
-    let deadline = Instant::now() + READ_TIME;
-    let read_one = async |zip: Zip| {
-        let is_late = Instant::now() > deadline;
-        if is_late || app.freshness.stale_for().is_some() {
-            let unchecked = app.extracts.unchecked(zip, today);
-            if is_late || unchecked.is_some() {
-                return Ok((zip, unchecked));
-            }
+/// The recent homes of several ZIPs.
+pub(super) struct Loaded {
+    /// In the requested order, without the ZIPs for which there was no time.
+    pub(super) zips: Vec<Recent>,
+    /// The number of those that may lack acknowledged changes.
+    pub(super) unchecked: usize,
+}
+
+/// What a request has found for one ZIP.
+enum Found {
+    Current(Recent),
+    Unchecked(Recent),
+    Pending,
+}
+
+/// The reads of one request.
+struct Round<'a> {
+    app: &'a App,
+    today: Date,
+    deadline: Instant,
+    /// Once the store has failed, no further ZIP that has an extract waits for it.
+    has_failed: AtomicBool,
+}
+
+impl Round<'_> {
+    async fn find(&self, zip: Zip) -> ApiResult<Found> {
+        let Round { app, today, .. } = *self;
+        if Instant::now() > self.deadline {
+            return Ok(app.extracts.unchecked(zip, today).map_or(Found::Pending, Found::Unchecked));
         }
-        read(app, zip, today).await.map(|homes| (zip, Some(homes)))
-    };
+        let earlier = app.freshness.stale_for().and_then(|_| app.extracts.unchecked(zip, today));
+        let Some(earlier) = earlier else { return read(app, zip, today).await.map(Found::Current) };
+        // The stream also stalls while another shard is down, or while it waits to reconnect.
+        if !self.has_failed.load(Ordering::Relaxed)
+            && is_readable(app, zip).await
+            && let Ok(homes) = read(app, zip, today).await
+        {
+            return Ok(Found::Current(homes));
+        }
+        self.has_failed.store(true, Ordering::Relaxed);
+        Ok(Found::Unchecked(earlier))
+    }
+}
+
+/// Unlike [`read`], this holds nothing that other requests would wait for during an outage.
+async fn is_readable(app: &App, zip: Zip) -> bool {
+    timeout(PROBE_TIMEOUT, Head::read(&app.client, zip)).await.is_ok_and(|head| head.is_ok())
+}
+
+pub(super) async fn read_all(app: &App, zips: &[Zip], today: Date) -> ApiResult<Loaded> {
+    let deadline = Instant::now() + READ_TIME;
+    let round = Round { app, today, deadline, has_failed: AtomicBool::new(false) };
+    let read_one = async |zip: Zip| round.find(zip).await.map(|found| (zip, found));
     // The missing and oldest extracts come first, so that repeated requests make progress.
     let mut order = zips.to_vec();
     order.sort_by_cached_key(|zip| app.extracts.basis(*zip).map(|basis| basis.current_at));
     let reads = Vec::from_iter(order.into_iter().map(read_one));
-    let mut found: BTreeMap<Zip, Option<Recent>> =
+    let mut found: BTreeMap<Zip, Found> =
         stream::iter(reads).buffer_unordered(CONCURRENT_READS).try_collect().await?;
-    Ok(zips.iter().filter_map(|zip| found.remove(zip)?).collect())
+    let unchecked = found.values().filter(|it| matches!(it, Found::Unchecked(_))).count();
+    let homes = |zip| match found.remove(zip)? {
+        Found::Current(homes) | Found::Unchecked(homes) => Some(homes),
+        Found::Pending => None,
+    };
+    Ok(Loaded { zips: zips.iter().filter_map(homes).collect(), unchecked })
 }

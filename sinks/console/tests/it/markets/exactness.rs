@@ -15,6 +15,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
+use super::relay::Relay;
 use super::site::{Console, Site, ZIPS, home, today};
 
 const HOMES: usize = 360;
@@ -180,6 +181,25 @@ async fn pages_follow_a_store_that_is_rewound_or_replaced() {
     machines.restart_routers().await.unwrap();
     feed.fill(&site).await;
     feed.check(&site, &consoles, "a new cluster").await;
+}
+
+#[tokio::test]
+async fn a_ranking_without_a_stream_is_current_or_says_that_it_is_not() {
+    let site = Site::start().await;
+    site.write(&[home(0, ZIPS[0], 500_000, None)]).await;
+    let relay = Relay::start(&site.store.router_address).await;
+    let console = site.console_behind(&relay);
+    assert_eq!(console.get("/api/rankings").await["zips"][0]["inventory"], 1);
+    console.stale().await;
+
+    site.write(&[home(2, ZIPS[0], 500_000, None)]).await;
+    assert_eq!(console.get("/api/rankings").await["zips"][0]["inventory"], 2);
+
+    relay.stall();
+    site.write(&[home(4, ZIPS[0], 500_000, None)]).await;
+    let earlier = console.get_first("/api/rankings", |_| true).await;
+    assert_eq!(earlier["zips"][0]["inventory"], 2);
+    assert_eq!(earlier["unchecked"], ZIPS.len());
 }
 
 #[tokio::test]

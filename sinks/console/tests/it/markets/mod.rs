@@ -2,4 +2,5 @@
 
 mod costs;
 mod exactness;
+mod relay;
 mod site;

@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
+use super::relay::Relay;
+
 /// Search reports the first two as the default region, so the third is their neighbour.
 pub(super) const ZIPS: [&str; 3] = ["98103", "98107", "98115"];
 
@@ -88,8 +90,17 @@ impl Site {
     }
 
     pub(super) fn plain_console(&self, flags: &[&str], env: &[(&str, &str)]) -> Console {
+        self.console_of(&self.store.router_address, flags, env)
+    }
+
+    /// Starts a console with rankings that reaches the store through `relay`.
+    pub(super) fn console_behind(&self, relay: &Relay) -> Console {
+        self.console_of(&relay.address, &[&format!("--search=http://{}", self.search)], &[])
+    }
+
+    fn console_of(&self, router: &str, flags: &[&str], env: &[(&str, &str)]) -> Console {
         let address = cluster::free_addresses(1).expect("a free port").remove(0);
-        let router = format!("http://{}", self.store.router_address);
+        let router = format!("http://{router}");
         let args = [&["--listen", &address, "--router", &router], flags].concat();
         let program = Program {
             name: format!("console-{address}"),
@@ -153,13 +164,21 @@ pub(super) struct Console {
 }
 
 impl Console {
-    /// Retries while the console starts or the store recovers, but never a successful response.
+    /// Retries while the console starts or the store recovers, but never a response that claims
+    /// to be current.
     pub(super) async fn get(&self, path: &str) -> Value {
+        let is_current = |page: &Value| page["unchecked"].as_u64() < Some(1);
+        self.get_first(path, is_current).await
+    }
+
+    /// Returns the first complete response that `is_wanted` accepts.
+    pub(super) async fn get_first(&self, path: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let page = wait::until(path, TIMEOUT, async || {
             let response = http::get(&self.address, path, &[]).await;
             let response = response.map_err(|error| error.to_string())?;
             let is_whole = response.status == 200 && response.json()["pending"].as_u64() < Some(1);
-            if is_whole { Ok(response.json()) } else { Err(response.text()) }
+            let is_done = is_whole && is_wanted(&response.json());
+            if is_done { Ok(response.json()) } else { Err(response.text()) }
         });
         page.await.expect("the page is served")
     }
@@ -183,14 +202,23 @@ impl Console {
         beside::ready(&self.address).await.expect("the console becomes ready");
     }
 
-    /// Runs `write`, and waits until the console's stream has delivered its change of `id`.
-    pub(super) async fn observe(&self, id: &str, write: impl Future<Output = ()>) {
-        self.ready().await;
+    /// Waits until the console tells browsers that the store confirms no progress.
+    pub(super) async fn stale(&self) {
+        let mut events = self.subscribe("L0").await;
+        crate::access::read_until(&mut events, Some("event: stale")).await;
+    }
+
+    async fn subscribe(&self, id: &str) -> StreamingBody {
         let url = format!("http://{}/api/live?id={id}", self.address);
         let request = ::http::Request::get(url).body(String::new()).expect("a valid request");
         let client = platbook_http::Client::new();
-        let response = client.stream(request, TIMEOUT, TIMEOUT).await.expect("a subscription");
-        let mut events: StreamingBody = response.into_body();
+        client.stream(request, TIMEOUT, TIMEOUT).await.expect("a subscription").into_body()
+    }
+
+    /// Runs `write`, and waits until the console's stream has delivered its change of `id`.
+    pub(super) async fn observe(&self, id: &str, write: impl Future<Output = ()>) {
+        self.ready().await;
+        let mut events = self.subscribe(id).await;
         write.await;
         crate::access::read_until(&mut events, Some(&format!("\"{id}\""))).await;
     }
