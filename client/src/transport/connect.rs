@@ -121,6 +121,7 @@ fn connector(
 
 #[cfg(feature = "tls")]
 mod tls {
+    use std::sync::Arc;
 
     use platbook_tls::{Identity, IdentityUsage};
     use rustls::pki_types::pem::PemObject;
@@ -136,7 +137,8 @@ mod tls {
                 Identity::open(source.clone(), IdentityUsage::Client).map_err(bad("files"))?;
             return identity.client_config().map_err(bad("versions"));
         }
-        let provider = platbook_tls::internal::provider();
+        #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(bad("versions"))?

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tracing::debug;
 
 use crate::identity::{Identity, no_certificate};
-use crate::internal::provider;
+use crate::keys::provider;
 use crate::stream::Stream;
 
 /// How often to check for renewed keys.

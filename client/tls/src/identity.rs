@@ -17,8 +17,7 @@ use tracing::{info, warn};
 
 use crate::certificate::Certificate;
 use crate::error::TlsError;
-use crate::internal::provider;
-use crate::keys::Keys;
+use crate::keys::{Keys, provider};
 use crate::role::{PeerCertificate, Role, Roles};
 use crate::source::{IdentityUsage, Source};
 use crate::stream::Stream;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -13,7 +14,6 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
 use crate::error::TlsError;
-use crate::internal::provider;
 use crate::role::{PeerCertificate, Roles};
 use crate::source::{AUTHORITIES, CERTIFICATE, IdentityUsage, KEY, Pem, Source};
 use crate::verify::{self, NodeVerifier};
@@ -39,6 +39,11 @@ pub(crate) struct Keys {
     pub(crate) roots: Arc<RootCertStore>,
     /// Checks a server's chain and name.
     pub(crate) by_name: Arc<WebPkiServerVerifier>,
+}
+
+#[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 impl Keys {

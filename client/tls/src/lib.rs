@@ -18,8 +18,6 @@ mod certificate;
 mod dial;
 mod error;
 mod identity;
-#[doc(hidden)]
-pub mod internal;
 mod keys;
 mod opening;
 mod role;

@@ -12,7 +12,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use crate::identity::Identity;
-use crate::internal::provider;
+use crate::keys::provider;
 use crate::role::{PeerCertificate, Role, Roles};
 
 /// Verifies a server's certificate chain against `roots`, without checking its host name.

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use platbook_server::internal::LastError;
 use platbook_server::metrics::Page;
 use platbook_tls::Certificate;
-use platbook_tls::internal::provider;
 use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -17,6 +17,11 @@ use tokio_rustls::TlsAcceptor;
 /// The protocol in which an authority validates the domain (RFC 8737).
 pub(crate) const ACME: &[u8] = b"acme-tls/1";
 pub(crate) const POSTGRESQL: &[u8] = b"postgresql";
+
+#[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
+pub(crate) fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
 
 /// The period in which a certificate is valid, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +76,7 @@ impl Certificates {
     }
 
     pub(crate) fn acceptor(self: Arc<Self>) -> TlsAcceptor {
-        let mut config = ServerConfig::builder_with_provider(provider())
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default protocol versions")
             .with_no_client_auth()

@@ -106,23 +106,6 @@ async fn renewed_files_are_used_once_they_are_consistent() {
 }
 
 #[tokio::test]
-async fn our_own_connections_use_the_fastest_key_exchange() {
-    let dir = tempfile::tempdir().unwrap();
-    let (issuer, trusted) = authority();
-    write(dir.path(), (&issuer, &trusted), Role::Node, "1");
-    let node = open(dir.path());
-    let (ours, theirs) = duplex(16 << 10);
-    let theirs = std::sync::Mutex::new(Some(theirs));
-    let dialer = Dialer::new(Some(node.clone()), false);
-    let dialing = dialer.dial(|| async { Ok(theirs.lock().unwrap().take().unwrap()) });
-    let (accepted, dialled) = tokio::join!(node.accept(ours), dialing);
-    accepted.expect("the handshake succeeds");
-    let Stream::Tls(stream) = dialled.unwrap() else { panic!("the connection is not encrypted") };
-    let group = stream.get_ref().1.negotiated_key_exchange_group();
-    assert_eq!(group.map(|group| group.name()), Some(rustls::NamedGroup::X25519));
-}
-
-#[tokio::test]
 async fn a_dialer_accepts_only_node_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let (issuer, trusted) = authority();

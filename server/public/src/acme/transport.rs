@@ -28,7 +28,7 @@ pub(super) fn client(authorities: Option<&Path>) -> Result<Client> {
         roots.add(certificate?)?;
     }
     ensure!(!roots.is_empty(), "{} has no PEM certificate", file.display());
-    let config = ClientConfig::builder_with_provider(platbook_tls::internal::provider())
+    let config = ClientConfig::builder_with_provider(Arc::new(crate::certificates::provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

@@ -92,7 +92,8 @@ fn is_local(config: &Config) -> bool {
 
 fn tls(root_file: Option<&str>, mode: SslMode) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    let provider = platbook_tls::internal::provider();
+    #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?;
     let Some(path) = root_file else {

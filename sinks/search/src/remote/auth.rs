@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use http::{HeaderValue, Request, header};
@@ -95,7 +96,8 @@ pub(crate) fn trusting(file: &Path) -> anyhow::Result<Client> {
         roots.add(certificate.context("the file is not valid PEM")?)?;
     }
     ensure!(!roots.is_empty(), "the file contains no PEM certificate");
-    let provider = platbook_tls::internal::provider();
+    #[expect(deprecated, reason = "ring compiles much faster than aws-lc")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
