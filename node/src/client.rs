@@ -1,5 +1,5 @@
-//! The client for RPCs between nodes. Control RPCs are rare, so each opens a new connection. The
-//! sweepers call every shard regularly, and share a [`Pool`].
+//! The client for RPCs between nodes. Control RPCs are rare, so each opens a new connection. Calls
+//! that recur share a [`Pool`], because a TLS handshake costs much more than a call.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

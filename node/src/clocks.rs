@@ -147,7 +147,8 @@ async fn read_peers(node: &Arc<Node>, map: &ShardMap) -> Result<Vec<Reading>, No
 async fn read_peer(node: &Arc<Node>, peer: &Peer) -> Result<Option<Reading>, NodeError> {
     let (clock, view) = (node.clocks().cluster(), node.cluster_view());
     let asked = clock.local().steady();
-    match client::call(view, &peer.address, "/rpc/clock", &ClockCall {}, CALL_TIMEOUT).await {
+    match client::call_pooled(view, &peer.address, "/rpc/clock", &ClockCall {}, CALL_TIMEOUT).await
+    {
         Ok(ClockAnswer { now, .. }) => Ok(Some(clock.reading(asked, now))),
         Err(error) => {
             debug!(peer = %peer.id, %error, "failed to compare clocks");

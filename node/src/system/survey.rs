@@ -75,7 +75,9 @@ impl Survey {
                 true => report(node).await.ok(),
                 false => {
                     let (view, ask) = (node.cluster_view(), GetMeasures {});
-                    client::call(view, &other.address, "/rpc/measures", &ask, TIMEOUT).await.ok()
+                    client::call_pooled(view, &other.address, "/rpc/measures", &ask, TIMEOUT)
+                        .await
+                        .ok()
                 }
             };
             (other.id, response)
