@@ -5,30 +5,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use platbook_listing::{Date, Market};
 use platbook_protocol::Zip;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use super::mirrors;
 use super::statistics::{self, Row, Stage};
-use super::version::{Head, Version};
+use super::version::Version;
 use crate::app::App;
 use crate::cache::Cache;
 use crate::reply::ApiResult;
+use crate::store::read_store;
 
 /// A ranking completes only if its rows fit. This allows 1.7 MB for each of its ZIPs.
 const CACHE_BYTES: usize = 256 << 20;
-/// After this long, a request starts reading no further ZIP.
+/// Enough for the ZIPs of a dozen different rankings. An evicted turn only allows a repeated read.
+const TURNS_BYTES: usize = 1 << 20;
+/// After this long, a request starts reading no further ZIP, and waits for none that has an extract.
 const READ_TIME: Duration = Duration::from_secs(5);
+/// The wait for ZIPs that have an extract, while the store confirms no progress.
+const FAILING_READ_TIME: Duration = Duration::from_secs(1);
 /// The age up to which an extract is used without a check, if there is no time for one. A ranking
 /// of ZIPs that change faster than they can be read would otherwise never complete.
 const UNCHECKED_AGE_MAX: Duration = Duration::from_secs(300);
-/// How long a ranking waits for a store that confirms no progress, before it uses its extracts.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
 const CONCURRENT_READS: usize = 8;
 pub(super) const YEAR_DAYS: i32 = 365;
@@ -92,55 +94,65 @@ struct Extract {
     bytes: usize,
 }
 
-pub(crate) struct Extracts(Cache<Zip, Option<Extract>>);
+pub(crate) struct Extracts {
+    /// An entry is never held across a read of the store, so it stays available during an outage.
+    values: Cache<Zip, Option<Extract>>,
+    /// The request that holds a ZIP's entry reads the ZIP, and others wait for its result.
+    turns: Cache<Zip, ()>,
+}
 
 impl Extracts {
     pub(crate) fn new() -> Extracts {
         let bytes = |extract: &Option<Extract>| extract.as_ref().map_or(0, |it| it.bytes);
-        Extracts(Cache::new(CACHE_BYTES, bytes))
+        Extracts { values: Cache::new(CACHE_BYTES, bytes), turns: Cache::new(TURNS_BYTES, |()| 0) }
     }
 
     pub(super) fn has_evicted(&self) -> bool {
-        self.0.has_evicted()
+        self.values.has_evicted()
     }
 
     pub(super) fn basis(&self, zip: Zip) -> Option<Basis> {
-        self.0.peek(&zip, |extract| Some(extract.as_ref()?.basis))?
+        self.values.peek(&zip, |extract| Some(extract.as_ref()?.basis))?
     }
 
-    fn unchecked(&self, zip: Zip, today: Date) -> Option<Recent> {
-        let Extract { basis, homes, .. } = self.0.peek(&zip, Clone::clone)??;
-        (basis.today == today && basis.current_at.elapsed() < UNCHECKED_AGE_MAX).then_some(homes)
+    async fn get(&self, zip: Zip, today: Date) -> Option<Extract> {
+        self.values.entry(zip).await.value.clone().filter(|it| it.basis.today == today)
+    }
+
+    async fn put(&self, zip: Zip, extract: Extract) {
+        *self.values.entry(zip).await.value = Some(extract);
     }
 }
 
 /// Returns the recent homes of a ZIP, with every change that has been acknowledged.
 pub(super) async fn read(app: &App, zip: Zip, today: Date) -> ApiResult<Recent> {
     let requested = Instant::now();
-    let mut entry = app.extracts.0.entry(zip).await;
+    // Without a deadline, each request would wait for the timeouts of all that precede it.
+    let _turn = read_store(app, app.extracts.turns.entry(zip).map(Ok)).await?;
     let started = Instant::now();
-    if let Some(Extract { basis, homes, .. }) = &mut *entry.value
-        && basis.today == today
-    {
+    if let Some(mut extract) = app.extracts.get(zip, today).await {
+        let homes = extract.homes.clone();
         // Requests that arrived before the last check began can share its result.
-        if basis.current_at > requested {
-            return Ok(homes.clone());
+        if extract.basis.current_at > requested {
+            return Ok(homes);
         }
-        if let Some(version) = basis.version
+        if let Some(version) = extract.basis.version
             && mirrors::is_at(app, zip, version).await?
         {
-            basis.current_at = started;
-            return Ok(homes.clone());
+            extract.basis.current_at = started;
+            app.extracts.put(zip, extract).await;
+            return Ok(homes);
         }
     }
     let contents = mirrors::read(app, zip).await?;
     let homes = select(&contents.rows, today);
-    *entry.value = Some(Extract {
+    let extract = Extract {
         basis: Basis { version: contents.version, today, current_at: started },
         homes: homes.clone(),
         bytes: homes.capacity() * size_of::<Home>()
             + homes.iter().map(Home::heap_bytes).sum::<usize>(),
-    });
+    };
+    app.extracts.put(zip, extract).await;
     Ok(homes)
 }
 
@@ -159,44 +171,29 @@ enum Found {
     Pending,
 }
 
-/// The reads of one request.
-struct Round<'a> {
-    app: &'a App,
-    today: Date,
-    deadline: Instant,
-    /// Once the store has failed, no further ZIP that has an extract waits for it.
-    has_failed: AtomicBool,
-}
-
-impl Round<'_> {
-    async fn find(&self, zip: Zip) -> ApiResult<Found> {
-        let Round { app, today, .. } = *self;
-        if Instant::now() > self.deadline {
-            return Ok(app.extracts.unchecked(zip, today).map_or(Found::Pending, Found::Unchecked));
+/// Reads a ZIP for a request that began at `started`, or falls back on a young extract.
+async fn find(app: &App, zip: Zip, today: Date, started: Instant) -> ApiResult<Found> {
+    let is_young = |extract: &Extract| extract.basis.current_at.elapsed() < UNCHECKED_AGE_MAX;
+    let Some(earlier) = app.extracts.get(zip, today).await.filter(is_young) else {
+        if started.elapsed() > READ_TIME {
+            return Ok(Found::Pending);
         }
-        let earlier = app.freshness.stale_for().and_then(|_| app.extracts.unchecked(zip, today));
-        let Some(earlier) = earlier else { return read(app, zip, today).await.map(Found::Current) };
-        // The stream also stalls while another shard is down, or while it waits to reconnect.
-        if !self.has_failed.load(Ordering::Relaxed)
-            && is_readable(app, zip).await
-            && let Ok(homes) = read(app, zip, today).await
-        {
-            return Ok(Found::Current(homes));
-        }
-        self.has_failed.store(true, Ordering::Relaxed);
-        Ok(Found::Unchecked(earlier))
+        return read(app, zip, today).await.map(Found::Current);
+    };
+    // A stalled stream only shortens the wait. Another shard may be down, or the store may be back.
+    let deadline =
+        started + if app.freshness.stale_for().is_some() { FAILING_READ_TIME } else { READ_TIME };
+    if Instant::now() < deadline
+        && let Ok(Ok(homes)) = timeout_at(deadline, read(app, zip, today)).await
+    {
+        return Ok(Found::Current(homes));
     }
-}
-
-/// Unlike [`read`], this holds nothing that other requests would wait for during an outage.
-async fn is_readable(app: &App, zip: Zip) -> bool {
-    timeout(PROBE_TIMEOUT, Head::read(&app.client, zip)).await.is_ok_and(|head| head.is_ok())
+    Ok(Found::Unchecked(earlier.homes))
 }
 
 pub(super) async fn read_all(app: &App, zips: &[Zip], today: Date) -> ApiResult<Loaded> {
-    let deadline = Instant::now() + READ_TIME;
-    let round = Round { app, today, deadline, has_failed: AtomicBool::new(false) };
-    let read_one = async |zip: Zip| round.find(zip).await.map(|found| (zip, found));
+    let started = Instant::now();
+    let read_one = async |zip: Zip| find(app, zip, today, started).await.map(|found| (zip, found));
     // The missing and oldest extracts come first, so that repeated requests make progress.
     let mut order = zips.to_vec();
     order.sort_by_cached_key(|zip| app.extracts.basis(*zip).map(|basis| basis.current_at));

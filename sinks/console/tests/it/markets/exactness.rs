@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use futures_util::future::join_all;
 use platbook_chaos_tests::internal::{Machines, Processes, TIMEOUT};
 use platbook_chaos_tests::{Process, Program, beside};
 use platbook_client::Client;
@@ -190,16 +191,19 @@ async fn a_ranking_without_a_stream_is_current_or_says_that_it_is_not() {
     let relay = Relay::start(&site.store.router_address).await;
     let console = site.console_behind(&relay);
     assert_eq!(console.get("/api/rankings").await["zips"][0]["inventory"], 1);
-    console.stale().await;
 
-    site.write(&[home(2, ZIPS[0], 500_000, None)]).await;
-    assert_eq!(console.get("/api/rankings").await["zips"][0]["inventory"], 2);
-
-    relay.stall();
-    site.write(&[home(4, ZIPS[0], 500_000, None)]).await;
-    let earlier = console.get_first("/api/rankings", |_| true).await;
-    assert_eq!(earlier["zips"][0]["inventory"], 2);
-    assert_eq!(earlier["unchecked"], ZIPS.len());
+    // The first outage begins before the console has noticed that its stream stalls.
+    for inventory in [1, 2] {
+        relay.set_stalled(true);
+        site.write(&[home(2 * inventory, ZIPS[0], 500_000, None)]).await;
+        for ranking in join_all([(); 3].map(|()| console.get_once("/api/rankings"))).await {
+            assert_eq!(ranking["zips"][0]["inventory"], inventory);
+            assert_eq!(ranking["unchecked"], ZIPS.len());
+        }
+        console.stale().await;
+        relay.set_stalled(false);
+        assert_eq!(console.get("/api/rankings").await["zips"][0]["inventory"], inventory + 1);
+    }
 }
 
 #[tokio::test]

@@ -47,8 +47,8 @@ impl Relay {
         Relay { address, is_stalled }
     }
 
-    /// Leaves all further requests without a response.
-    pub(super) fn stall(&self) {
-        self.is_stalled.store(true, Ordering::Relaxed);
+    /// A request that arrives during a stall never gets a response.
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Ordering::Relaxed);
     }
 }

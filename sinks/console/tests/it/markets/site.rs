@@ -167,20 +167,20 @@ impl Console {
     /// Retries while the console starts or the store recovers, but never a response that claims
     /// to be current.
     pub(super) async fn get(&self, path: &str) -> Value {
-        let is_current = |page: &Value| page["unchecked"].as_u64() < Some(1);
-        self.get_first(path, is_current).await
-    }
-
-    /// Returns the first complete response that `is_wanted` accepts.
-    pub(super) async fn get_first(&self, path: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let page = wait::until(path, TIMEOUT, async || {
             let response = http::get(&self.address, path, &[]).await;
             let response = response.map_err(|error| error.to_string())?;
-            let is_whole = response.status == 200 && response.json()["pending"].as_u64() < Some(1);
-            let is_done = is_whole && is_wanted(&response.json());
-            if is_done { Ok(response.json()) } else { Err(response.text()) }
+            let is_zero = |field: &str| response.json()[field].as_u64() < Some(1);
+            let is_current = response.status == 200 && is_zero("pending") && is_zero("unchecked");
+            if is_current { Ok(response.json()) } else { Err(response.text()) }
         });
         page.await.expect("the page is served")
+    }
+
+    pub(super) async fn get_once(&self, path: &str) -> Value {
+        let response = http::get(&self.address, path, &[]).await.expect("a response");
+        assert_eq!(response.status, 200, "{}", response.text());
+        response.json()
     }
 
     /// Returns every page that is computed from the mirrors, by its path.
