@@ -24,7 +24,7 @@ use crate::store::read_store;
 const CACHE_BYTES: usize = 256 << 20;
 /// Enough for the ZIPs of a dozen different rankings. An evicted turn only allows a repeated read.
 const TURNS_BYTES: usize = 1 << 20;
-/// After this long, a request starts reading no further ZIP, and waits for none that has an extract.
+/// After this long, a request starts no further read, and waits for no ZIP that has an extract.
 const READ_TIME: Duration = Duration::from_secs(5);
 /// The wait for ZIPs that have an extract, while the store confirms no progress.
 const FAILING_READ_TIME: Duration = Duration::from_secs(1);
