@@ -89,7 +89,9 @@ impl Fixture {
         assert_eq!(self.get(ada, "search").await["total"], 4);
         let page = self.get(partner, "search?sort=price&facets=true").await;
         assert_eq!(column(&page["hits"], "id"), json!(["inside", "no-address", "--moved"]));
-        assert!(page["total"] == 3 && !page.to_string().contains("10001"), "{page}");
+        // Only a whole number is a ZIP. The page's time can contain the same digits.
+        let has_zip = page.to_string().split(|c: char| !c.is_ascii_digit()).any(|n| n == "10001");
+        assert!(page["total"] == 3 && !has_zip, "{page}");
         let page = self.get(partner, "zips/98103").await;
         assert_eq!(column(&page["hits"], "id"), json!(["inside", "no-address"]));
         let page = self.get(partner, "listings?ids=inside,outside,hidden,no-address").await;
