@@ -19,6 +19,8 @@ use crate::Monitor;
 const SESSION: Duration = Duration::from_secs(6);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member that stops waits for the response to its last renewal.
+const STOP_GRACE: Duration = Duration::from_secs(1);
 /// How often the group's offsets are moved to the present while the service keeps up.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -60,7 +62,16 @@ impl Roster {
         let mut advanced = Instant::now();
         let mut renewed = Instant::now();
         let mut has_failed = false;
-        while let Some(result) = stop.run_until_cancelled(self.renew(assignment)).await {
+        while !stop.is_cancelled() {
+            // An abandoned renewal can be applied after the leave, and would join the group again.
+            let abandon = async {
+                stop.cancelled().await;
+                sleep(STOP_GRACE).await;
+            };
+            let result = tokio::select! {
+                result = self.renew(assignment) => result,
+                () = abandon => break,
+            };
             match &result {
                 Ok(()) => renewed = Instant::now(),
                 Err(_) if has_failed => {}

@@ -81,7 +81,8 @@ def lifetime(stage: Stage) -> None:
     # The position returns to the form of release 61b3f478, and is migrated without a new copy.
     released = checkpoints(stage)["pull.spark"]["value"] | {"format": 1}
     del released["position"]["parsed_settings"], released["position"]["feed"]
-    assert stage.run("pull", "--source", "spark", "--retire", "keep").returncode == 0
+    retired = stage.run("pull", "--source", "spark", "--retire", "keep")
+    assert retired.returncode == 0, retired.stderr
     assert len(stage.listings()) == 13 and checkpoints(stage) == {}
     group = json.dumps({"from": "now", "status": json.dumps(released)}).encode()
     urllib.request.urlopen(f"{stage.router}/v1/groups/pull-spark.7", group).close()
