@@ -127,3 +127,49 @@ fn is_missing(error: &WriteError) -> bool {
     let WriteError::NotDone(error) = error else { return false };
     error.problem().is_some_and(|problem| problem.is(Code::GroupNotFound))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::{Arc, Mutex};
+
+    use http::{Method, Request, Response};
+    use platbook_server::{Clock, Limits, Security, Server};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_leaves_only_after_its_last_renewal_has_been_applied() {
+        let stop = CancellationToken::new();
+        let applied = Arc::new(Mutex::new(Vec::new()));
+        let (stopping, log) = (stop.clone(), applied.clone());
+        let router = tower::service_fn(move |request: Request<_>| {
+            let (method, stop, log) = (request.method().clone(), stopping.clone(), log.clone());
+            // A proposal is applied even if its request is cancelled.
+            let proposal = tokio::spawn(async move {
+                if method == Method::POST {
+                    stop.cancel();
+                    sleep(STOP_GRACE / 4).await;
+                }
+                log.lock().unwrap().push(method);
+            });
+            async move {
+                proposal.await.unwrap();
+                let renewal = r#"{"member":"m","generation":"1","shards":[],"session":6}"#;
+                Ok::<_, Infallible>(Response::new(renewal.to_string()))
+            }
+        });
+        let address = ([127, 0, 0, 1], 0).into();
+        let server = Server::bind(address, Security::default(), Limits::default()).await.unwrap();
+        let client = Client::new(format!("http://{}", server.address())).unwrap();
+        tokio::spawn(server.serve(router, CancellationToken::new()));
+
+        let monitor = Monitor::new("test", Clock::system(), RENEW_INTERVAL);
+        let assignment = watch::Sender::new(Assignment::default());
+        Roster::new(&client, "g", "m").run(&assignment, &monitor, &stop).await;
+        let mut writes = applied.lock().unwrap().clone();
+        writes.retain(|method| method != Method::GET);
+        assert_eq!(writes.first(), Some(&Method::POST));
+        assert_eq!(writes.last(), Some(&Method::DELETE));
+    }
+}
