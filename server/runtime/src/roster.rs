@@ -135,6 +135,7 @@ mod tests {
 
     use http::{Method, Request, Response};
     use platbook_server::{Clock, Limits, Security, Server};
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -142,14 +143,18 @@ mod tests {
     async fn a_member_leaves_only_after_its_last_renewal_has_been_applied() {
         let stop = CancellationToken::new();
         let applied = Arc::new(Mutex::new(Vec::new()));
-        let (stopping, log) = (stop.clone(), applied.clone());
+        let (stopping, left, log) = (stop.clone(), CancellationToken::new(), applied.clone());
         let router = tower::service_fn(move |request: Request<_>| {
-            let (method, stop, log) = (request.method().clone(), stopping.clone(), log.clone());
+            let method = request.method().clone();
+            let (stop, left, log) = (stopping.clone(), left.clone(), log.clone());
             // A proposal is applied even if its request is cancelled.
             let proposal = tokio::spawn(async move {
                 if method == Method::POST {
                     stop.cancel();
-                    sleep(STOP_GRACE / 4).await;
+                    // A premature leave overtakes the renewal. None arrives from a correct member.
+                    _ = timeout(STOP_GRACE / 4, left.cancelled()).await;
+                } else if method == Method::DELETE {
+                    left.cancel();
                 }
                 log.lock().unwrap().push(method);
             });
