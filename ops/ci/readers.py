@@ -27,7 +27,6 @@ UNNAMED: Mapping[str, tuple[str, ...]] = {
     "ops/cli/tests/python/chart.py": ("ops/cli/src/setup/permissions.json",),
     "ops/cli/tests/python/shell_examples.py": (),
     "ops/cli/tests/released/defaults.py": (),
-    "ops/compat/src/tests.rs": ("*.rs", "*Cargo.toml"),
     "sinks/console/tests/it/access/scan.rs": ("*/src/*.rs",),
     "sinks/warehouse/tests/it/imports/statistics.rs": ("ops/cli/tests/stored/*.tar.gz",),
 }
