@@ -1,6 +1,6 @@
 //! Validates operations, and adapts the released functions for log entries.
 //!
-//! The commands themselves are listed in `client/protocol/src/command.rs`, and their bytes are
+//! The commands themselves are listed in `protocol/src/command.rs`, and their bytes are
 //! defined beside it in `command_codec`.
 
 use bincode::{Decode, Encode};

@@ -12,7 +12,7 @@ def package(name: str, directory: str, uses: str = "", tests_use: str = "", prog
 
 
 PACKAGES = [
-    package("protocol", "client/protocol"),
+    package("protocol", "protocol"),
     package("client", "client", uses="protocol"),
     package("tls", "client/tls"),
     package("node", "node", uses="protocol"),
@@ -55,7 +55,7 @@ class Packages(unittest.TestCase):
         self.assertEqual(list(selection.programs), ["platbook-search"])
 
     def test_the_protocol_selects_every_test_that_depends_on_it(self) -> None:
-        self.assertEqual(selected("client/protocol/src/lib.rs"), {one.name for one in PACKAGES} - {"tls"})
+        self.assertEqual(selected("protocol/src/lib.rs"), {one.name for one in PACKAGES} - {"tls"})
 
     def test_a_dependency_of_tests_changes_no_program_and_no_dependant(self) -> None:
         self.assertEqual(selected("node/src/lib.rs"), {"node", "platbook", "harness"})

@@ -1,6 +1,6 @@
 """Reads the history and the positions in a resume token. The client never builds a token.
 
-The format is that of `client/protocol/src/token.rs`. The router verifies the checksum.
+The format is that of `protocol/src/token.rs`. The router verifies the checksum.
 """
 
 import base64

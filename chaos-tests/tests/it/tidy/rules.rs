@@ -26,7 +26,7 @@ const HIDDEN: [(&str, &[&str], &str); 4] = [
         "access the AWS SDK through `ingest/src/queue` or `server/aws`",
     ),
     ("openraft", &["node/src/raft"], "access openraft through `node/src/raft`"),
-    ("bincode", &["client/protocol/src/codec.rs"], "encode and decode with `protocol::codec`"),
+    ("bincode", &["protocol/src/codec.rs"], "encode and decode with `protocol::codec`"),
 ];
 /// bincode's derive macros need their names in scope wherever a message is declared.
 const BINCODE_DERIVES: [&str; 3] = ["BorrowDecode", "Decode", "Encode"];
@@ -269,9 +269,9 @@ mod tests {
             ("node/src/server.rs", "use openraft::Raft;", true),
             ("node/src/server.rs", "let a: openraft_rt::X;", true),
             ("node/src/raft/mod.rs", "use openraft::Raft;", false),
-            ("client/protocol/src/op.rs", "use bincode::{BorrowDecode, Decode, Encode};", false),
-            ("client/protocol/src/op.rs", "use bincode::config;", true),
-            ("client/protocol/src/op.rs", "bincode::encode_to_vec(x)", true),
+            ("protocol/src/op.rs", "use bincode::{BorrowDecode, Decode, Encode};", false),
+            ("protocol/src/op.rs", "use bincode::config;", true),
+            ("protocol/src/op.rs", "bincode::encode_to_vec(x)", true),
         ];
         for (path, line, wanted) in cases {
             assert_eq!(!findings(path, line).is_empty(), wanted, "{path}: {line}");
