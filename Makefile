@@ -87,7 +87,7 @@ export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
 LINT_STEPS := \
     "formatting" "cargo fmt --all --check" \
     "install"    "python3 ops/install/generate.py --check" \
-    "web"        "sinks/console/check-web.sh" \
+    "web"        "services/console/check-web.sh" \
     "python"     "$(PLATBOOK_PYTHON) -m ruff check --no-cache; \
                   $(PLATBOOK_PYTHON) -m mypy --config-file=.config/mypy.ini --cache-dir=$(PLATBOOK_CACHE)/mypy"
 QUICK_STEPS := $(LINT_STEPS) \
@@ -213,7 +213,7 @@ check: setup ## Check formatting, lints, licences, advisories and rustdoc
 
 fix: setup ## Apply formatting and lint fixes, and regenerate ops/install
 	@python3 ops/install/generate.py
-	@sinks/console/check-web.sh --write
+	@services/console/check-web.sh --write
 	@cargo fmt --all
 	@cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	@cargo fmt --all
@@ -256,7 +256,7 @@ screenshots: setup ## Capture every console page in DIST, and update the manual'
 	@$(BUILD) $(PACKED)
 	@SHOTS="$(abspath $(DIST))/screenshots" $(TEST) --test console browser::
 	@SHOTS="$(abspath $(DIST))/screenshots" PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" \
-	    node sinks/console/tests/browser/readme.mjs
+	    node services/console/tests/browser/readme.mjs
 
 ##@ Deployment tests
 
@@ -336,7 +336,7 @@ engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 
 test-sql: setup ## Compare generated SQL queries with PostgreSQL (QUERIES=5000, START=1)
 	@$(BUILD) --bin platbook --bin platbook-warehouse --bin platbook-sql
-	@"$(PLATBOOK_PYTHON)" -B sinks/sql/tests/serve/differential.py "$(CARGO_TARGET_DIR)/debug/platbook" \
+	@"$(PLATBOOK_PYTHON)" -B services/sql/tests/serve/differential.py "$(CARGO_TARGET_DIR)/debug/platbook" \
 	    --queries $(or $(QUERIES),5000) --start $(START)
 
 trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs micromamba)

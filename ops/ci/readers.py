@@ -27,8 +27,8 @@ UNNAMED: Mapping[str, tuple[str, ...]] = {
     "ops/cli/tests/python/chart.py": ("ops/cli/src/setup/permissions.json",),
     "ops/cli/tests/python/shell_examples.py": (),
     "ops/cli/tests/released/defaults.py": (),
-    "sinks/console/tests/it/access/scan.rs": ("*/src/*.rs",),
-    "sinks/warehouse/tests/it/imports/statistics.rs": ("ops/cli/tests/stored/*.tar.gz",),
+    "services/console/tests/it/access/scan.rs": ("*/src/*.rs",),
+    "services/warehouse/tests/it/imports/statistics.rs": ("ops/cli/tests/stored/*.tar.gz",),
 }
 
 SUFFIXES = (".rs", ".py", ".mjs")
@@ -36,7 +36,7 @@ SUFFIXES = (".rs", ".py", ".mjs")
 RELATIVE = re.compile(r'(#\[path = |include_\w+!\(\s*)?"(\.\./[^"{*\s]*)|Path::new\("(\.\.)"\)')
 PARENTS = re.compile(r'__file__\)(?:\.resolve\(\))?\.parents\[(\d)\](?: / "([^"{*]*))?')
 ROOTED = re.compile(
-    r'"((?:\.github|chaos-tests|client|docs|engine|ingest|listing|node|ops|router|server|sinks)/[^"{*\s]*)'
+    r'"((?:\.github|chaos-tests|client|docs|engine|ingest|listing|node|ops|protocol|router|server|services)/[^"{*\s]*)'
     r'|(?: / |join\()"(docs|README\.md)"'
 )
 RIGS = re.compile(r'(?:from |import |")rigs(?:\.(\w+)| import)')

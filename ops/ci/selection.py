@@ -28,7 +28,7 @@ COMMAND = "platbook"
 # The lint steps of the Makefile that are needed only if one of these files has changed.
 LINTS = {
     "formatting": ("*.rs", "*Cargo.toml", "rustfmt.toml"),
-    "web": ("sinks/console/*", "*.js", "*.mjs"),
+    "web": ("services/console/*", "*.js", "*.mjs"),
     "python": ("*.py", "*.pyi", "ruff.toml", ".config/mypy.ini"),
 }
 

@@ -18,8 +18,8 @@ PACKAGES = [
     package("node", "node", uses="protocol"),
     package("harness", "chaos-tests", uses="protocol", tests_use="node"),
     package("platbook", "ops/cli", uses="node client", programs="platbook"),
-    package("search", "sinks/search", uses="client", tests_use="harness", programs="platbook-search"),
-    package("sql", "sinks/sql", tests_use="harness", programs="platbook-sql"),
+    package("search", "services/search", uses="client", tests_use="harness", programs="platbook-search"),
+    package("sql", "services/sql", tests_use="harness", programs="platbook-sql"),
 ]
 SOURCES = {
     "ops/cli/tests/it/main.rs": "mod demo; mod guides; mod python; mod load;",
@@ -31,7 +31,7 @@ SOURCES = {
     "ops/cli/tests/python/hosts.py": 'PAGE = Path(__file__).resolve().parents[4] / "docs/serve.md"',
     "chaos-tests/rigs/served.py": "from .launcher import run",
     "client/python/tests/test_api.py": '(ROOT / "docs/python.md").read_text()',
-    "sinks/sql/tests/it/main.rs": '#[path = "../../../search/tests/it/store.rs"]\nmod store;',
+    "services/sql/tests/it/main.rs": '#[path = "../../../search/tests/it/store.rs"]\nmod store;',
 }
 STARTS = {
     Module("quick", "node::node", "grow"): frozenset[str](),
@@ -50,7 +50,7 @@ def selected(*changed: str, sources: dict[str, str] = SOURCES) -> set[str]:
 
 class Packages(unittest.TestCase):
     def test_a_sink_selects_its_own_tests_and_its_program(self) -> None:
-        selection = select(["sinks/search/src/index.rs"], PACKAGES, SOURCES)
+        selection = select(["services/search/src/index.rs"], PACKAGES, SOURCES)
         self.assertEqual(list(selection.tests), [Tests("search")])
         self.assertEqual(list(selection.programs), ["platbook-search"])
 
@@ -81,7 +81,7 @@ class Files(unittest.TestCase):
             self.assertEqual(selected(path), {"node"}, path)
 
     def test_a_module_that_another_package_includes_selects_both(self) -> None:
-        self.assertEqual(selected("sinks/search/tests/python/used_by_store.py"), {"search", "sql"})
+        self.assertEqual(selected("services/search/tests/python/used_by_store.py"), {"search", "sql"})
 
     def test_a_page_selects_only_its_readers(self) -> None:
         self.assertEqual(selected("docs/load.md"), {"platbook load"})
@@ -105,7 +105,7 @@ class Files(unittest.TestCase):
 
 class Steps(unittest.TestCase):
     def test_a_sink_needs_no_simulation_and_no_other_language(self) -> None:
-        skipped = select(["sinks/search/src/index.rs"], PACKAGES, SOURCES).skipped_steps
+        skipped = select(["services/search/src/index.rs"], PACKAGES, SOURCES).skipped_steps
         self.assertEqual(skipped, {"web", "python", "simulator", "privileged and simulation", "speed"})
 
     def test_the_store_needs_every_step_for_rust(self) -> None:
@@ -114,7 +114,7 @@ class Steps(unittest.TestCase):
 
 class Filters(unittest.TestCase):
     def terms(self, tier: str) -> list[str]:
-        selection = select(["sinks/search/src/index.rs"], PACKAGES, SOURCES)
+        selection = select(["services/search/src/index.rs"], PACKAGES, SOURCES)
         return filterset(selection, tier, STARTS, BINARIES).split(" | ", 2)
 
     def test_a_sink_selects_the_modules_that_start_it_and_those_without_a_record(self) -> None:

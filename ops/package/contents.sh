@@ -18,7 +18,7 @@ ln --symbolic --force platbook-backup "$root/usr/bin/platbook-restore"
 # The guides keep their relative paths, so that the links between them work.
 doc=$root/usr/share/doc/platbook
 find README.md SECURITY.md LICENSE docs client/README.md ops/demo/data/SOURCES.md \
-    ingest/source/data/SOURCES.md sinks/console/web/vendor/*.LICENSE -type f \
+    ingest/source/data/SOURCES.md services/console/web/vendor/*.LICENSE -type f \
     -exec install -D --mode=644 {} "$doc/{}" \;
 install --mode=644 LICENSE "$doc/copyright"
 install --mode=644 ops/demo/data/SOURCES.md "$doc"

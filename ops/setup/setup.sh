@@ -79,7 +79,7 @@ rust() {
 # Debian's Node.js is older than the tests require, so it is not installed here.
 node_js() {
     local wanted found
-    wanted=$(sed -n 's/.*"node": ">=\([0-9]*\)".*/\1/p' "$here/../../sinks/console/package.json")
+    wanted=$(sed -n 's/.*"node": ">=\([0-9]*\)".*/\1/p' "$here/../../services/console/package.json")
     have node && have npm || die "the tests need Node.js $wanted or newer, with npm; see https://nodejs.org"
     found=$(node --print 'parseInt(process.versions.node)')
     [ "$found" -ge "$wanted" ] ||

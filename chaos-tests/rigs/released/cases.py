@@ -15,7 +15,7 @@ from .release import CLIENT, Release
 CLI = "ops/cli/tests/python"
 EXAMPLES = "docs/examples"
 PULL = "ingest/pull/tests"
-SQL = "sinks/sql/tests/serve"
+SQL = "services/sql/tests/serve"
 TRUTH = "chaos-tests/rigs/truth"
 # Stands for a case's own empty directory, in which it also starts unless it has a `directory`.
 WORK = "{work}"
@@ -31,7 +31,7 @@ raise SystemExit("".join(loader.errors) or 0)
 # Files that run along with a script, although no import reveals them.
 STARTED = {
     f"{CLIENT}/tests/test_exactness.py": (f"{EXAMPLES}/follow.py", f"{EXAMPLES}/price_table.py"),
-    f"{CLI}/journey.py": ("sinks/console/tests/browser/one-server.mjs",),
+    f"{CLI}/journey.py": ("services/console/tests/browser/one-server.mjs",),
     f"{TRUTH}/__main__.py": (f"{TRUTH}/__init__.py",),
 }
 
@@ -104,13 +104,13 @@ class Cases:
         url = "http://{address}"
         yield self.case(f"{CLI}/openapi.py", url, fixture="cluster")
         yield self.case("ingest/tests/python/feed.py", url, fixture="feed")
-        yield self.case("sinks/alerts/tests/python/generated_client.py", url, fixture="alerts")
-        yield self.case("sinks/comps/tests/comps/openapi.py", "{address}", "offer", fixture="comps")
-        yield self.case("sinks/search/tests/typed/openapi.py", url, fixture="search")
+        yield self.case("services/alerts/tests/python/generated_client.py", url, fixture="alerts")
+        yield self.case("services/comps/tests/comps/openapi.py", "{address}", "offer", fixture="comps")
+        yield self.case("services/search/tests/typed/openapi.py", url, fixture="search")
         yield self.case(f"{SQL}/sessions.py", self.platbook, fixture="warehouse")
         yield self.case(f"{SQL}/compatibility.py", self.platbook)
         yield self.case(f"{SQL}/differential.py", self.platbook)
-        statistics = "sinks/warehouse/tests/python/reference_statistics.py"
+        statistics = "services/warehouse/tests/python/reference_statistics.py"
         yield self.case(statistics, "check", WORK, "{first}", "{second}", fixture="statistics")
 
     def client(self) -> Iterator[Case]:

@@ -135,12 +135,12 @@ class Fixtures:
         return {"{address}": [address]}
 
     def search(self) -> dict[str, list[str]]:
-        lines = (self.tree / "sinks/search/tests/typed/listings.ndjson").read_text().splitlines()
+        lines = (self.tree / "services/search/tests/typed/listings.ndjson").read_text().splitlines()
         self._put(self._store(), map(json.loads, lines))
         return {"{address}": [self._serve("search", "--data=search")]}
 
     def warehouse(self) -> dict[str, list[str]]:
-        """These are the sales of `import` in the release's sinks/sql/tests/it/analysis.rs."""
+        """These are the sales of `import` in the release's services/sql/tests/it/analysis.rs."""
         sales = [
             ("a", "012-34", 1, 400_000),
             ("b", "1234", 6, 600_000),

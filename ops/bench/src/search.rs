@@ -55,7 +55,7 @@ pub(crate) struct SearchArgs {
 
 /// `platbook bench search`.
 pub(crate) async fn run(args: SearchArgs) -> anyhow::Result<()> {
-    let binary = sibling::find("platbook-search", "sinks/search")?;
+    let binary = sibling::find("platbook-search", "services/search")?;
     let scratch = Scratch::make("platbook-bench-", args.data.as_deref())?;
     let store = Store::start(scratch.path(), 3, store::usual_shards()).await?;
     let address = cluster::free_addresses(1)?.remove(0);

@@ -28,25 +28,25 @@ pub(crate) const BENCH: Program =
 pub(crate) const WAREHOUSE: Program = Program {
     command: "platbook warehouse",
     name: "platbook-warehouse",
-    package: "sinks/warehouse",
+    package: "services/warehouse",
 };
 pub(crate) const SQL: Program =
-    Program { command: "platbook sql", name: "platbook-sql", package: "sinks/sql" };
+    Program { command: "platbook sql", name: "platbook-sql", package: "services/sql" };
 pub(crate) const BACKUP: Program =
-    Program { command: "platbook backup", name: "platbook-backup", package: "sinks/backup" };
+    Program { command: "platbook backup", name: "platbook-backup", package: "services/backup" };
 pub(crate) const RESTORE: Program =
-    Program { command: "platbook restore", name: "platbook-restore", package: "sinks/backup" };
+    Program { command: "platbook restore", name: "platbook-restore", package: "services/backup" };
 pub(crate) const SEARCH: Program =
-    Program { command: "platbook search", name: "platbook-search", package: "sinks/search" };
+    Program { command: "platbook search", name: "platbook-search", package: "services/search" };
 pub(crate) const COMPS: Program =
-    Program { command: "platbook comps", name: "platbook-comps", package: "sinks/comps" };
+    Program { command: "platbook comps", name: "platbook-comps", package: "services/comps" };
 pub(crate) const ALERTS: Program =
-    Program { command: "platbook alerts", name: "platbook-alerts", package: "sinks/alerts" };
+    Program { command: "platbook alerts", name: "platbook-alerts", package: "services/alerts" };
 pub(crate) const CONSOLE: Program =
-    Program { command: "platbook console", name: "platbook-console", package: "sinks/console" };
+    Program { command: "platbook console", name: "platbook-console", package: "services/console" };
 
 pub(crate) const KAFKA: Program =
-    Program { command: "platbook kafka", name: "platbook-kafka", package: "sinks/kafka" };
+    Program { command: "platbook kafka", name: "platbook-kafka", package: "services/kafka" };
 
 pub(crate) const PULL: Program =
     Program { command: "platbook pull", name: "platbook-pull", package: "ingest/pull" };

@@ -17,7 +17,7 @@ const GENERIC_NAMES: [&str; 8] =
 const HIDDEN: [(&str, &[&str], &str); 4] = [
     (
         "rocksdb",
-        &["engine/src/store", "sinks/comps/src/database/tables.rs"],
+        &["engine/src/store", "services/comps/src/database/tables.rs"],
         "access RocksDB through `engine/src/store`, or in comps through `database/tables.rs`",
     ),
     (

@@ -106,7 +106,7 @@ struct Report {
 
 /// `platbook bench archive`.
 pub(crate) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
-    let program = sibling::find("platbook-warehouse", "sinks/warehouse")?;
+    let program = sibling::find("platbook-warehouse", "services/warehouse")?;
     let scratch = Scratch::make("platbook-bench-", args.data.as_deref())?;
     let tables = scratch.path().join("tables");
     let warehouse = |words: &[&str]| {

@@ -92,8 +92,8 @@ impl Imported {
 /// `platbook bench warehouse`.
 pub(crate) async fn run(args: WarehouseArgs) -> anyhow::Result<()> {
     args.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)?;
-    let warehouse = sibling::find("platbook-warehouse", "sinks/warehouse")?;
-    let sql = sibling::find("platbook-sql", "sinks/sql")?;
+    let warehouse = sibling::find("platbook-warehouse", "services/warehouse")?;
+    let sql = sibling::find("platbook-sql", "services/sql")?;
     let scratch = Scratch::make("platbook-bench-", args.data.as_deref())?;
     let (copy, tables) = (scratch.path().join("copy.ndjson"), scratch.path().join("tables"));
     let mut bodies = Bodies::try_new(args.seed, args.bytes as usize)?;

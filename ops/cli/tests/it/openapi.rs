@@ -63,7 +63,7 @@ fn is_closed<'a>(schema: &'a Value, document: &'a Value, seen: &mut BTreeSet<&'a
 #[test]
 fn a_validating_client_accepts_the_response_fields_of_later_releases() {
     for dir in
-        ["router/src/http", "sinks/alerts/src/api", "sinks/comps/src/api", "sinks/search/src"]
+        ["router/src/http", "services/alerts/src/api", "services/comps/src/api", "services/search/src"]
     {
         let document: Value = read(&format!("{dir}/openapi.json")).parse().expect("JSON");
         for (path, item) in document["paths"].as_object().expect("paths") {

@@ -58,7 +58,7 @@ class Relay:
 
 
 def browse(*words: str) -> dict[str, str]:
-    return json.loads(run("node", str(ROOT / "sinks/console/tests/browser/one-server.mjs"), *words))
+    return json.loads(run("node", str(ROOT / "services/console/tests/browser/one-server.mjs"), *words))
 
 
 class Journey:

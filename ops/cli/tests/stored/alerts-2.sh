@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates the sample of alerts format 2 that `sinks/alerts/src/embedded/stored.rs` opens.
+# Creates the sample of alerts format 2 that `services/alerts/src/embedded/stored.rs` opens.
 #
 #   ops/cli/tests/stored/alerts-2.sh PLATBOOK ops/cli/tests/stored/alerts-2.tar.gz
 #

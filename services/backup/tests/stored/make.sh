@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Creates a sample backup in the format of the given program.
 #
-#   sinks/backup/tests/stored/make.sh PLATBOOK sinks/backup/tests/stored/format-N
+#   services/backup/tests/stored/make.sh PLATBOOK services/backup/tests/stored/format-N
 set -euo pipefail
 
 platbook=$1

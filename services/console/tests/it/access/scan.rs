@@ -91,14 +91,14 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
         ("router".to_string(), axum_routes(&read("router/src"))),
         ("node".to_string(), node_routes(&root.join("node/src"))),
         ("ingest".to_string(), literal_routes(&read("ingest/src/consume/status.rs"), "GET", "/")),
-        ("pull".to_string(), axum_routes(&(read("ingest/pull/src") + &read("server/runtime/src")))),
+        ("pull".to_string(), axum_routes(&(read("ingest/pull/src") + &read("services/runtime/src")))),
     ];
-    for entry in fs::read_dir(root.join("sinks")).expect("the sinks directory") {
+    for entry in fs::read_dir(root.join("services")).expect("the services directory") {
         let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");
-        let src = root.join("sinks").join(&name).join("src");
+        let src = root.join("services").join(&name).join("src");
         // `platbook sql` is the only program there that opens no port.
         if (src.join("main.rs").exists() || src.join("bin").exists()) && name != "sql" {
-            services.push((name, axum_routes(&(code(&src) + &read("server/runtime/src")))));
+            services.push((name, axum_routes(&(code(&src) + &read("services/runtime/src")))));
         }
     }
     let probes = literal_routes(&read("server/src/status.rs"), "GET", "/");

@@ -2,7 +2,7 @@
 //!
 //! It keeps the query engine out of the console, and reads the tables' logs once instead of for
 //! every page. It is started again after a failure, and ends when the console closes its input.
-//! `sinks/sql/src/pipe.rs` describes the protocol.
+//! `services/sql/src/pipe.rs` describes the protocol.
 
 use std::collections::HashMap;
 use std::process::Stdio;

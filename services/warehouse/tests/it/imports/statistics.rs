@@ -30,7 +30,7 @@ fn daily_statistics_match_duckdb_over_the_raw_input() {
     let dir = tempfile::tempdir().unwrap();
     let warehouse = Warehouse::offline(dir.path());
     let reference = |command: &str, args: &[String]| {
-        let script = project_file("sinks/warehouse/tests/python/reference_statistics.py");
+        let script = project_file("services/warehouse/tests/python/reference_statistics.py");
         succeeded(&python().args([&script, command]).arg(dir.path()).args(args).output().unwrap());
     };
     reference("write", &[project_file("ops/demo/data/king-county-sales.csv.gz"), "20".into()]);
@@ -66,7 +66,7 @@ fn maintenance_corrects_level_1_tables_and_continues_later_ones() {
         json!([["2009-06-15", null, null, 200_000.0], ["2026-12-01", 1, 500_000.0, null]]);
     for level in [1, 2, 3] {
         let dir = tempfile::tempdir().unwrap();
-        let archive = format!("sinks/warehouse/tests/stored/columns-{level}.tar.gz");
+        let archive = format!("services/warehouse/tests/stored/columns-{level}.tar.gz");
         let warehouse = extract(&archive, dir.path());
         assert_eq!(warehouse.query(days) == correct, level >= 2);
         warehouse.run("compact");
