@@ -373,7 +373,7 @@ bench-compaction: setup ## Measure write amplification in a scale model of a 59 
 
 # Only the programs are optimised: with the features of tests, Cargo would compile them all again.
 bench-alerts: setup build-dist ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
-	@$(TEST) --config "target.'cfg(unix)'.runner='$(CURDIR)/ops/bench/optimised.sh'" \
+	@$(TEST) --config "target.'cfg(unix)'.runner='$(CURDIR)/chaos-tests/bench/optimised.sh'" \
 	    --test alerts -- --ignored --nocapture alerts_benchmark
 
 bench-comps: build ## Measure the CPU time, memory and latency of comps

@@ -24,7 +24,7 @@ pub(crate) struct Program {
 }
 
 pub(crate) const BENCH: Program =
-    Program { command: "platbook bench", name: "platbook-bench", package: "ops/bench" };
+    Program { command: "platbook bench", name: "platbook-bench", package: "chaos-tests/bench" };
 pub(crate) const WAREHOUSE: Program = Program {
     command: "platbook warehouse",
     name: "platbook-warehouse",

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A Cargo runner that makes a test of the development build start the optimised programs.
 #
-#   ops/bench/optimised.sh TEST_BINARY [ARGUMENT...]
+#   chaos-tests/bench/optimised.sh TEST_BINARY [ARGUMENT...]
 set -euo pipefail
 
 # A test looks for programs in the directory of the profile that contains it.

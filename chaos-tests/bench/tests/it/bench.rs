@@ -45,7 +45,7 @@ fn ingest_reports_syncs_and_cpu_time() {
 
 #[test]
 fn feed_drains_the_queue_in_every_phase() {
-    let script = platbook_chaos_tests::beside::package_file("../setup/postgresql.sh");
+    let script = platbook_chaos_tests::beside::package_file("../../ops/setup/postgresql.sh");
     let bin = Command::new(script).output().expect("it runs").stdout;
     let bin = String::from_utf8_lossy(&bin);
     let small = ["--listings", "200", "--bytes", "2000", "--seconds", "1"];
