@@ -99,7 +99,7 @@ BUILD_STEP := "build and clippy" \
     'ops/setup/setup.sh tools & status=0; ops/ci/lint-build.sh $(TEST) --no-run || status=$$?; \
      wait $$!; exit $$status'
 RECORD_SOURCES := ops/setup/checkout.sh "$(CARGO_TARGET_DIR)" --record
-PRIVILEGED := $(TEST) --test cli -- --ignored --test-threads 2 disk:: start:: chaos::
+PRIVILEGED := $(TEST) --test system -- --ignored --test-threads 2 disk:: start:: chaos::
 # The privileged tests mostly wait, so the simulation uses the cores meanwhile.
 FAULT_STEP := "privileged and simulation" \
     'nice -n 19 $(SIM) swarm --seeds 24 --twice 2 & status=0; \
@@ -220,13 +220,13 @@ fix: setup ## Apply formatting and lint fixes, and regenerate ops/install
 
 compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
 	@$(BUILD) $(PACKED)
-	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook::cli) & test(/^(released|stored|chart)::/)'
-	@PLATBOOK_RELEASES="$(RELEASES)" $(TEST) --test cli -- --ignored --test-threads 1 released:: stored::
+	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook-system-tests::system) & test(/^(released|stored|chart)::/)'
+	@PLATBOOK_RELEASES="$(RELEASES)" $(TEST) --test system -- --ignored --test-threads 1 released:: stored::
 	@for commit in $(RELEASES); do \
 	    old=$$(ops/setup/released.sh $$commit); \
 	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
 	done
-	@old=$$(ops/setup/released.sh a201da72); PLATBOOK_RELEASED=$$old $(TEST) --test cli -- production::
+	@old=$$(ops/setup/released.sh a201da72); PLATBOOK_RELEASED=$$old $(TEST) --test system -- production::
 	@"$(PLATBOOK_PYTHON)" -B -m unittest --quiet rigs.released.test_exceptions
 	@"$(PLATBOOK_PYTHON)" -B -m rigs.released --programs "$(CARGO_TARGET_DIR)/debug" $(RELEASES)
 
@@ -244,7 +244,7 @@ image: package ## Build the container image with Docker, Podman or Buildah (IMAG
 
 reference: setup ## Regenerate the CLI and configuration references in docs/reference
 	@$(BUILD) $(PACKED)
-	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test cli operating::reference
+	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test system operating::reference
 
 docs: ## Build the manual as a searchable site in DIST/docs, and check its links (needs micromamba)
 	@ops/docs/build.sh "$(DIST)/docs"

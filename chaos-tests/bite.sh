@@ -56,7 +56,7 @@ simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dro
 seeds_max=${BITE_SEEDS_MAX:-40}
 
 # Test builds contain the bugs, so this compiles nothing after `make test`.
-cargo test --locked --workspace --lib --test node --test router --test cli --test protocol --no-run --quiet
+cargo test --locked --workspace --lib --test node --test router --test system --test protocol --no-run --quiet
 now() { date +%s.%N; }
 # Runs exactly one test with the given bug enabled.
 check() {

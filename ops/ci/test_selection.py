@@ -22,13 +22,13 @@ PACKAGES = [
     package("sql", "services/sql", tests_use="harness", programs="platbook-sql"),
 ]
 SOURCES = {
-    "ops/cli/tests/it/main.rs": "mod demo; mod guides; mod python; mod load;",
-    "ops/cli/tests/it/demo.rs": "use crate::{guides, python::run};",
-    "ops/cli/tests/it/guides.rs": 'run("tests/python/journey.py")',
-    "ops/cli/tests/it/load/mod.rs": 'package_text("../../docs/load.md")',
-    "ops/cli/tests/it/python.rs": 'package_file("../../client/python")',
-    "ops/cli/tests/python/journey.py": "from hosts import PAGE\nfrom rigs.served import Server",
-    "ops/cli/tests/python/hosts.py": 'PAGE = Path(__file__).resolve().parents[4] / "docs/serve.md"',
+    "chaos-tests/system/tests/it/main.rs": "mod demo; mod guides; mod python; mod load;",
+    "chaos-tests/system/tests/it/demo.rs": "use crate::{guides, python::run};",
+    "chaos-tests/system/tests/it/guides.rs": 'run("tests/python/journey.py")',
+    "chaos-tests/system/tests/it/load/mod.rs": 'package_text("../../docs/load.md")',
+    "chaos-tests/system/tests/it/python.rs": 'package_file("../../client/python")',
+    "chaos-tests/system/tests/python/journey.py": "from hosts import PAGE\nfrom rigs.served import Server",
+    "chaos-tests/system/tests/python/hosts.py": 'PAGE = Path(__file__).resolve().parents[4] / "docs/serve.md"',
     "chaos-tests/rigs/served.py": "from .launcher import run",
     "client/python/tests/test_api.py": '(ROOT / "docs/python.md").read_text()',
     "services/sql/tests/it/main.rs": '#[path = "../../../search/tests/it/store.rs"]\nmod store;',
@@ -74,7 +74,7 @@ class Packages(unittest.TestCase):
 
 class Files(unittest.TestCase):
     def test_a_test_module_selects_itself_and_its_users(self) -> None:
-        self.assertEqual(selected("ops/cli/tests/it/guides.rs"), {"platbook guides", "platbook demo"})
+        self.assertEqual(selected("chaos-tests/system/tests/it/guides.rs"), {"platbook guides", "platbook demo"})
 
     def test_other_files_of_tests_select_the_package_but_no_dependant(self) -> None:
         for path in ("node/tests/it/main.rs", "node/tests/it/deleted.rs", "node/tests/sample.json"):

@@ -12,7 +12,7 @@ from pathlib import Path
 from ..launcher import run
 from .release import CLIENT, Release
 
-CLI = "ops/cli/tests/python"
+CLI = "chaos-tests/system/tests/python"
 EXAMPLES = "docs/examples"
 PULL = "ingest/pull/tests"
 SQL = "services/sql/tests/serve"
@@ -81,7 +81,7 @@ class Cases:
         yield self.case(f"{CLI}/journey.py", "{package}", WORK, fixture="package")
         for script in ("production.py", "bucket_restore.py", "first_start.py"):
             yield self.case(f"{CLI}/{script}", self.platbook, WORK)
-        for name in self.matches("ops/cli/tests/it/public_port.rs", r'run\("(\w+)"\)'):
+        for name in self.matches("chaos-tests/system/tests/it/public_port.rs", r'run\("(\w+)"\)'):
             yield self.case(f"{CLI}/public_port.py", name, self.platbook, WORK, scenario=name)
         truth = [*self.python, "-m", "rigs.truth", "--platbook", self.platbook]
         yield Case(f"{TRUTH}/__main__.py", "", truth)
@@ -121,7 +121,7 @@ class Cases:
             yield Case(f"{CLIENT}/tests/{module}.py", scenario, command, tests)
 
     def chart(self) -> Iterator[Case]:
-        rust_test = "ops/cli/tests/it/chart.rs"
+        rust_test = "chaos-tests/system/tests/it/chart.rs"
         constants = self.matches(rust_test, r'const (?:ALL|REPLICATED): &str = "(.*?)";')
         values = re.sub(r"\\\n *", "", ",".join(constants))
         for name in self.matches(rust_test, r'passes\("(\w+)"\)'):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Self
 
-FILE = "ops/cli/tests/released/test-exceptions.toml"
+FILE = "chaos-tests/system/tests/released/test-exceptions.toml"
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 //! Exercises the crate's first released API as an application would.
 //!
 //! This code must always compile and pass unchanged, so a renamed type or function keeps its old
-//! name as a deprecated alias. Calls that need a router are tested in `ops/cli/tests/released`.
+//! name as a deprecated alias. Calls that need a router are tested in `chaos-tests/system/tests/released`.
 #![allow(deprecated, reason = "names that were replaced stay, and this file uses them")]
 
 use std::collections::BTreeSet;

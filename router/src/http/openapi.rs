@@ -1,6 +1,6 @@
 //! `GET /v1/openapi.json`: the OpenAPI 3.1 description of the API.
 //!
-//! `openapi.json` is not generated. `ops/cli/tests/it/openapi.rs` checks it against the routes and
+//! `openapi.json` is not generated. `chaos-tests/system/tests/it/openapi.rs` checks it against the routes and
 //! against the responses of a running cluster.
 
 use std::sync::LazyLock;

@@ -57,6 +57,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("chaos-tests", "protocol client input node router ingest demo-data"),
     ("sim", "protocol engine node router server chaos-tests"),
     ("conformance", "chaos-tests"),
+    ("system-tests", ""),
     ("bench", "protocol client engine ingest chaos-tests program"),
     (
         "platbook",

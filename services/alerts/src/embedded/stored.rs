@@ -13,7 +13,7 @@ use platbook_chaos_tests::beside::package_file;
 /// Extracts the files of a sample that match `pattern` into one directory, and opens the database.
 fn open(sample: &str, pattern: &str) -> (tempfile::TempDir, State) {
     let dir = tempfile::tempdir().expect("a directory");
-    let archive = package_file(&format!("../../ops/cli/tests/stored/{sample}"));
+    let archive = package_file(&format!("../../chaos-tests/system/tests/stored/{sample}"));
     let args = ["-xzf", &archive, "--transform=s,.*/,,", "--wildcards", pattern];
     assert!(
         Command::new("tar")

@@ -1,4 +1,4 @@
-// The browser's part of docs/serve.md. ops/cli/tests/python/journey.py runs one step at a time:
+// The browser's part of docs/serve.md. chaos-tests/system/tests/python/journey.py runs one step at a time:
 //
 //   one-server.mjs administrator LINK EMAIL FILE COLLEAGUE
 //   one-server.mjs colleague LINK ZIP

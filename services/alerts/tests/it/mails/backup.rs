@@ -35,7 +35,7 @@ fn assert_corrupt_copies_are_refused(dir: &Path, backup: &str) {
 #[test]
 fn the_stored_sample_of_format_2_restores() {
     let dir = tempfile::tempdir().unwrap();
-    let sample = &package_file("../../ops/cli/tests/stored/alerts-2.tar.gz");
+    let sample = &package_file("../../chaos-tests/system/tests/stored/alerts-2.tar.gz");
     let tar = std::process::Command::new("tar").args(["-xzf", sample]).current_dir(&dir).status();
     assert!(tar.unwrap().success());
     let output = run(dir.path(), "restore --from backup.ndjson --data new").unwrap();
@@ -46,7 +46,7 @@ fn the_stored_sample_of_format_2_restores() {
 async fn the_restore_that_an_empty_database_suggests_fills_it() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path();
-    let sample = &package_file("../../ops/cli/tests/stored/alerts-2.tar.gz");
+    let sample = &package_file("../../chaos-tests/system/tests/stored/alerts-2.tar.gz");
     let tar = std::process::Command::new("tar").args(["-xzf", sample]).current_dir(dir).status();
     assert!(tar.unwrap().success());
     let cluster = store(dir, 1).await.unwrap();

@@ -37,7 +37,7 @@ pub(crate) fn write_backup(path: &Path, count: u64, zips: u64, when: &str) {
 }
 
 pub(super) fn extract(dir: &Path, sample: &str, pattern: &str) {
-    let archive = package_file(&format!("../../ops/cli/tests/stored/{sample}"));
+    let archive = package_file(&format!("../../chaos-tests/system/tests/stored/{sample}"));
     let args = ["-xzf", &archive, "--transform=s,.*/,,", "--wildcards", pattern];
     assert!(Command::new("tar").args(args).current_dir(dir).status().unwrap().success());
 }

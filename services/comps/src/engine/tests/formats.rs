@@ -8,7 +8,7 @@ use super::*;
 
 fn sample(name: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let path = format!("../../ops/cli/tests/stored/{name}.tar.gz");
+    let path = format!("../../chaos-tests/system/tests/stored/{name}.tar.gz");
     let mut tar = std::process::Command::new("tar");
     assert!(tar.args(["-xzf", &path, "-C"]).arg(dir.path()).status().unwrap().success());
     dir

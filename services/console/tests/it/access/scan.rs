@@ -91,7 +91,10 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
         ("router".to_string(), axum_routes(&read("router/src"))),
         ("node".to_string(), node_routes(&root.join("node/src"))),
         ("ingest".to_string(), literal_routes(&read("ingest/src/consume/status.rs"), "GET", "/")),
-        ("pull".to_string(), axum_routes(&(read("ingest/pull/src") + &read("services/runtime/src")))),
+        (
+            "pull".to_string(),
+            axum_routes(&(read("ingest/pull/src") + &read("services/runtime/src"))),
+        ),
     ];
     for entry in fs::read_dir(root.join("services")).expect("the services directory") {
         let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");

@@ -45,7 +45,7 @@ fn daily_statistics_match_duckdb_over_the_raw_input() {
 #[test]
 fn a_rebuild_keeps_every_change_of_the_released_sample() {
     let dir = tempfile::tempdir().unwrap();
-    let warehouse = extract("ops/cli/tests/stored/format-2.tar.gz", dir.path());
+    let warehouse = extract("chaos-tests/system/tests/stored/format-2.tar.gz", dir.path());
     let changes = "SELECT zip, id, revision, epoch_ms(changed_at), op, reason, shard, seq, digest, \
                    price_before, status_before, list_price, body FROM listing_changes ORDER BY ALL";
     let released = warehouse.query(changes);
