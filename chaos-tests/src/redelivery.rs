@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use hyper::Method;
-use platbook_protocol::internal::agreement::ComparedRows;
+use platbook_protocol::agreement::calls::ComparedRows;
 use platbook_protocol::status::{ClusterStatus, ShardStatus, Slots};
 use platbook_protocol::{NodeId, Slot, Zip};
 use serde::Deserialize;

@@ -28,3 +28,7 @@ pub async fn until<T, E: ToString>(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
+
+/// How long a test waits for something whose speed it does not check. Only a failing test waits
+/// this long, so the limit allows for a machine that is busy with other work.
+pub const TIMEOUT: Duration = Duration::from_secs(180);

@@ -1,7 +1,8 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 use bytes::Bytes;
-use platbook_protocol::internal::{MAPPED_PREFERENCE, REPLACE_PREFERENCE};
+use platbook_protocol::mapped::MAPPED_PREFERENCE;
+use platbook_protocol::vetting::REPLACE_PREFERENCE;
 
 pub use crate::changes::event::Late;
 pub use crate::checkpoints::{CheckpointError, CheckpointVersion, Checkpoints, Saved};

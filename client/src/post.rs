@@ -7,7 +7,7 @@ use futures_core::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::FORWARD_PATH;
+use platbook_protocol::forward::FORWARD_PATH;
 use platbook_protocol::listing::Zone;
 
 use crate::answer::{BulkAnswer, BulkResponseWithWarnings};

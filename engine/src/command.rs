@@ -6,12 +6,10 @@
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use platbook_protocol::codec::{self, CodecError};
+use platbook_protocol::command::{CommandDecodeError, Header, Operation, Operations, Split};
 use platbook_protocol::group::{self, Claim};
+use platbook_protocol::history::Era;
 use platbook_protocol::id::{BadListingId, check_listing_id};
-use platbook_protocol::internal::Era;
-use platbook_protocol::internal::command::{
-    self as internal, CommandDecodeError, Header, Operation, Operations, Split,
-};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Op, OpIter, Stamp};
 use platbook_protocol::register::Message;
@@ -19,7 +17,7 @@ use platbook_protocol::repair::Repair;
 use platbook_protocol::row::MARKER_RETENTION_MS;
 use platbook_protocol::rpc::QuarantineRecord;
 use platbook_protocol::token::{CURSOR_BYTES_MAX, Position};
-use platbook_protocol::{ReplicaId, ShardId, SlotRange, Zip};
+use platbook_protocol::{ReplicaId, ShardId, SlotRange, Zip, command as internal};
 
 use crate::system::SystemCommand;
 

@@ -2,7 +2,7 @@
 //!
 //! Reading order:
 //! 1. [`command`], [`system`]: the limits on operations, and the released forms of the commands
-//!    that `platbook_protocol::internal::command` lists.
+//!    that `platbook_protocol::command` lists.
 //! 2. [`store`]: the state machine and its read operations.
 //! 3. [`error`]: store errors.
 //! 4. [`log`]: the log shared by all Raft groups on a node, which is independent of the store.
@@ -11,8 +11,6 @@
 pub mod command;
 pub mod error;
 pub mod follow;
-#[doc(hidden)]
-pub mod internal;
 pub mod log;
 pub mod store;
 pub mod system;

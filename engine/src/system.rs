@@ -6,9 +6,9 @@
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use platbook_protocol::TimeMs;
+use platbook_protocol::command::{Command, SystemOperation};
 use platbook_protocol::group::owner::GroupRequest;
 use platbook_protocol::group::{GroupChange, GroupOutcome};
-use platbook_protocol::internal::command::{Command, SystemOperation};
 use platbook_protocol::map::ShardMap;
 
 /// A system shard command, which occupies one log entry.

@@ -24,11 +24,7 @@ pub mod clock {
     pub type Clock = platbook_server::Clock;
 }
 
-/// Items that other Platbook crates need. They are not a stable API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::consume::mapped::translate;
-    pub use crate::consume::refetch::Objects;
-    pub use crate::feed::policy::{Action, Policy};
-    pub use crate::gap::{ComparedCopy, Gap, GapError, close_gaps, dismiss_gap};
-}
+pub use consume::mapped::translate;
+pub use consume::refetch::Objects;
+pub use feed::policy::{Action, Policy};
+pub use gap::{ComparedCopy, Gap, GapError, close_gaps, dismiss_gap};

@@ -1,7 +1,5 @@
 //! The fees of homeowners' associations.
 
-use platbook_protocol::internal::stated_period;
-
 use crate::{Field, Frequency, Listing, value};
 
 const FEES: [(Field, Field); 3] = [
@@ -47,7 +45,7 @@ impl Listing<'_> {
     fn payments_per_year(&self, fee: Field, period: Field) -> Option<u32> {
         let beside =
             || self.text(period).map_or(Some(Frequency::Monthly), |text| Frequency::parse(&text));
-        match stated_period(self, fee).or_else(beside)? {
+        match self.stated_period(fee).or_else(beside)? {
             Frequency::OneTime => Some(0),
             frequency => frequency.per_year(),
         }

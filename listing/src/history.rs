@@ -6,8 +6,8 @@
 
 use platbook_protocol::TimeMs;
 
-use crate::internal::{has_ended, is_absent, is_slip};
-use crate::{Field, Listing, Status, json};
+use crate::price::{has_ended, is_slip};
+use crate::{Field, Listing, Status, is_absent, json};
 
 /// The annotation that holds the observed history.
 pub(crate) const HISTORY: &str = "@platbook.history";

@@ -17,27 +17,25 @@
 
 mod address;
 mod config;
-mod events;
+pub mod events;
 mod feature;
 mod fees;
-mod history;
-mod home;
-#[doc(hidden)]
-pub mod internal;
+pub mod history;
+pub mod home;
 mod listing;
-mod media;
-mod price;
-mod provenance;
+pub mod media;
+pub mod price;
+pub mod provenance;
 mod public;
 pub mod sales;
-mod sketch;
+pub mod sketch;
 pub mod spellings;
 pub mod states;
 pub mod statistics;
 #[cfg(test)]
 mod tests;
 pub mod usps;
-mod visibility;
+pub mod visibility;
 pub mod warnings;
 
 pub use address::{Address, without_accents};
@@ -46,6 +44,8 @@ pub use events::TimeOnMarket;
 pub use feature::Feature;
 pub use home::{HomeIdentity, HomeIndex};
 pub use listing::Listing;
+pub use platbook_protocol::listing::model::absence::{ABSENT_SINCE, OFF_THE_MARKET, is_absent};
+pub use platbook_protocol::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use platbook_protocol::listing::model::value::words;
 pub use platbook_protocol::listing::model::{
     Access, Date, Field, Frequency, Kind, Mapping, MappingError, Market, PropertyType, Record,

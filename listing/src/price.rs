@@ -78,7 +78,7 @@ pub fn is_slip(one: u64, other: u64) -> bool {
 pub fn has_ended(listing: &Listing<'_>) -> bool {
     listing.is_closed()
         || listing.status().is_some_and(crate::Status::is_off_market)
-        || crate::internal::is_absent(listing)
+        || crate::is_absent(listing)
 }
 
 impl Listing<'_> {

@@ -67,7 +67,7 @@ impl Listing<'_> {
             // The agreed price is confidential until the transaction closes.
             Field::ClosePrice | Field::CloseDate
                 if self.status().is_some_and(crate::Status::is_under_contract)
-                    || crate::internal::is_absent(self) =>
+                    || crate::is_absent(self) =>
             {
                 return None;
             }

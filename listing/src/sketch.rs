@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 
 use platbook_protocol::Zip;
-use platbook_protocol::internal::Sketch;
+use platbook_protocol::vetting::sketch::Sketch;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::home::address_stem;
-use crate::internal::{IGNORE_FLAGS, Subject, Verdict, display_flags};
 use crate::names::same;
 use crate::price::has_ended;
 use crate::visibility::allows;
-use crate::{Field, Listing, Record, value};
+use crate::{Field, IGNORE_FLAGS, Listing, Record, Subject, Verdict, value};
 
 fn bit(subject: Subject) -> u8 {
     match subject {
@@ -70,7 +69,7 @@ pub fn sketch(record: Record<'_>, members: &[(Cow<'_, str>, &str)]) -> Sketch {
         let is_licence = matches!(field, Field::MlgCanView | Field::MlgCanUse | Field::FeedTypes);
         sketch.flagged |= when(!is_licence, subject);
     }
-    for flag in display_flags(&listing) {
+    for flag in listing.display_flags() {
         sketch.flagged |= bit(flag.subject);
         sketch.denied |= match flag.verdict {
             Verdict::Denies(subject) if flag.is_clear => bit(subject),

@@ -4,10 +4,9 @@
 //! denies, and the most restrictive of several spellings wins. A column that may or may not be an
 //! opt-out hides the listing until a mapping says what it is.
 
-use crate::internal::{DisplayFlag, Subject, Verdict, display_flags};
 use crate::names::{contains_any, same};
 use crate::value::{self, Unreadable};
-use crate::{Access, Field, Listing, Record, Status};
+use crate::{Access, DisplayFlag, Field, Listing, Record, Status, Subject, Verdict};
 
 /// How much of a listing the public may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +81,7 @@ pub(crate) fn allows(field: Field, raw: &str) -> Result<bool, Unreadable> {
 pub fn permits(record: &Record<'_>, permission: Field) -> bool {
     let mut all = record.permissions().iter();
     all.all(|(field, raw)| *field != permission || allows(*field, raw) == Ok(true))
-        && display_flags(record).iter().all(|flag| denied(flag) != Some(permission))
+        && record.display_flags().iter().all(|flag| denied(flag) != Some(permission))
 }
 
 /// Returns the standard permission that a flag with another name denies.
@@ -107,7 +106,7 @@ fn flag_denial(flag: &DisplayFlag<'_>) -> Option<HiddenReason> {
 
 /// Returns the flag that was recognized by its meaning and best explains a listing's restrictions.
 pub fn deciding_flag<'l, 'a>(listing: &'l Listing<'a>) -> Option<&'l DisplayFlag<'a>> {
-    let mut flags = display_flags(listing).iter();
+    let mut flags = listing.display_flags().iter();
     match listing.visibility {
         Visibility::Hidden(reason) => flags.find(|flag| flag_denial(flag) == Some(reason)),
         Visibility::AddressWithheld => {
@@ -149,7 +148,7 @@ impl Visibility {
             statuses.into_iter().filter_map(|field| status_denial(&record.text(field)?));
         let by_flag = record.permissions().iter().filter_map(|(field, raw)| denial(*field, raw));
         // A certain reason is more useful than a possible one.
-        let by_meaning = display_flags(record).iter().filter_map(flag_denial);
+        let by_meaning = record.display_flags().iter().filter_map(flag_denial);
         let by_meaning = by_meaning.min_by_key(|reason| *reason == HiddenReason::UnmappedFlag);
         let shows_address = permits(record, Field::InternetAddressDisplayYN)
             && permits(record, Field::HideAddressYN);

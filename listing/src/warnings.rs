@@ -5,9 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::internal::{Verdict, display_flags};
 use crate::visibility::allows;
-use crate::{Field, Listing};
+use crate::{Field, Listing, Verdict};
 
 /// The name of the counter.
 pub const METRIC: &str = "platbook_listing_warnings_total";
@@ -41,7 +40,7 @@ impl<'a> Listing<'a> {
         let values = values.filter(|(field, _)| self.is_unreadable(*field));
         let permissions = self.permissions().iter().copied();
         let permissions = permissions.filter(|(field, raw)| allows(*field, raw).is_err());
-        let flags = display_flags(self).iter();
+        let flags = self.display_flags().iter();
         let flags = flags.filter(|flag| flag.is_clear && flag.verdict == Verdict::Unreadable);
         let flags = flags.map(|flag| (flag.subject.permission().0, flag.raw));
         permissions.chain(flags).chain(values).map(|(field, found)| Warning { field, found })

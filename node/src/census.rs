@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::internal::{Headcount, headcount};
+use platbook_engine::store::headcount::{Headcount, headcount};
 use platbook_protocol::ShardId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

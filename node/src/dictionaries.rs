@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use platbook_protocol::ShardId;
+use platbook_protocol::command::{Operation, Operations, Submission};
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
-use platbook_protocol::internal::DictionaryName;
-use platbook_protocol::internal::command::{Operation, Operations, Submission};
+use platbook_protocol::history::calls::DictionaryName;
 use platbook_protocol::rpc::GetDictionary;
 
 use crate::client;

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_protocol::internal::RepairBug;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::sync::watch;
 use tracing::{error, info, warn};

@@ -15,11 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use bincode::{Decode, Encode};
-use platbook_protocol::codec;
 use platbook_protocol::level::{Level, Levels};
 use platbook_protocol::map::{ClusterId, ShardMap};
-use platbook_protocol::{NodeId, ReplicaId};
-use platbook_server::internal::durable;
+use platbook_protocol::{NodeId, ReplicaId, codec};
+use platbook_server::durable;
 
 use crate::error::NodeError;
 

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::internal::{OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage};
 use platbook_engine::store::Store;
+use platbook_engine::store::ordering_cache::{
+    OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage,
+};
 use tokio::time::Instant;
 
 use crate::node::Node;

@@ -1,6 +1,6 @@
 //! A node's metrics, in Prometheus' text format.
 
-use platbook_engine::internal::{OrderingCacheUsage, ordering_cache_usage};
+use platbook_engine::store::ordering_cache::{OrderingCacheUsage, ordering_cache_usage};
 use platbook_server::metrics::Page;
 use platbook_server::{FullResponse, Status};
 

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use platbook_engine::internal::limit_ordering_cache;
 use platbook_engine::log::{Files, LogConfig, OsFiles, SharedLog, WriterKind};
+use platbook_engine::store::ordering_cache::limit_ordering_cache;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_engine::internal::{SlotUsage, compact_all, compact_slots, slot_usage};
 use platbook_engine::store::Compaction;
+use platbook_engine::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};
 use platbook_protocol::{Slot, SlotRange};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};

@@ -11,7 +11,7 @@ use platbook_engine::error::StoreError;
 use platbook_engine::follow::held_from;
 use platbook_engine::log::{GroupLog, HeldBack};
 use platbook_engine::store::ShardStore;
-use platbook_protocol::internal::DeclareRewind;
+use platbook_protocol::history::calls::DeclareRewind;
 use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap};
 use platbook_protocol::rpc::{Clock, ClockAnswer};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, SlotRange};

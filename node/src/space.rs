@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use platbook_engine::store::Compaction;
-use platbook_protocol::internal::command::{Command, Operation};
+use platbook_protocol::command::{Command, Operation};
 use tracing::{error, info, warn};
 
 use crate::config::{DISK_FREE_PERCENT, LOG_SEGMENT_BYTES_MIN, NodeConfig};

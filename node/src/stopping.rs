@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use platbook_protocol::NodeId;
-use platbook_protocol::internal::{assess_replicas, broken_links};
+use platbook_protocol::replication::{assess_replicas, broken_links};
 use tracing::{info, warn};
 
 use crate::catch_up::report::{self, Reports};

@@ -94,7 +94,7 @@ impl ListingDigest {
     }
 }
 
-/// Encodes a batch. `parser` is the sender's [fingerprint](crate::internal::fingerprint), and
+/// Encodes a batch. `parser` is the sender's [fingerprint](Parser::fingerprint), and
 /// `bytes` estimates the size of the result.
 pub fn encode_forwarded<'a>(
     parser: u64,

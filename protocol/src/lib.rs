@@ -23,33 +23,32 @@
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 //! 12. `released`: adapters between the store's types and those of earlier releases.
 
-mod agreement;
+pub mod agreement;
 pub mod backoff;
 pub mod backup;
-mod bundle;
-mod checkpoint;
+pub mod bundle;
+pub mod checkpoint;
 pub mod codec;
-mod command;
+pub mod command;
 mod command_codec;
 pub mod conditional;
 pub mod coordination;
-mod correction;
-mod fences;
+pub mod correction;
+pub mod fences;
 pub mod follow;
-mod forward;
+pub mod forward;
 pub mod frame;
-mod future;
+pub mod future;
 pub mod group;
-mod history;
+pub mod history;
 pub mod id;
-#[doc(hidden)]
-pub mod internal;
-mod late;
+pub mod late;
 pub mod level;
 pub mod lineage;
 pub mod listing;
 pub mod loopback;
 pub mod map;
+pub mod mapped;
 pub mod op;
 pub mod oracle;
 pub mod ordering;
@@ -62,7 +61,7 @@ pub mod records;
 pub mod register;
 mod released;
 pub mod repair;
-mod replication;
+pub mod replication;
 pub mod row;
 pub mod rpc;
 pub mod slot;
@@ -71,7 +70,7 @@ pub mod time;
 pub mod token;
 pub mod trace;
 pub mod version;
-mod vetting;
+pub mod vetting;
 pub mod zip;
 
 pub use id::{Digest, ListingId, NodeId, ReplicaId, Revision, Seq, ShardId, TimeMs};

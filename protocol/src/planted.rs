@@ -5,8 +5,8 @@
 //! enable it, so that `make bite` needs no build of its own. `PLATBOOK_BUG` selects one bug at run
 //! time. In any other build, every check is the constant `false`.
 
-pub(crate) mod repair;
-pub(crate) mod serving;
+pub mod repair;
+pub mod serving;
 
 /// A bug that can be injected. Most have occurred in other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

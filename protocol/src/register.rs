@@ -28,7 +28,7 @@
 //! - Once a deleted listing's register is collected, messages older than the retention period are
 //!   rejected, so they cannot resurrect it.
 
-pub(crate) mod state;
+pub mod state;
 
 use std::collections::BTreeSet;
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_protocol::internal::with_sketcher;
 use platbook_protocol::level::Level;
 
 use platbook_protocol::listing::Parser;
@@ -118,7 +117,7 @@ impl App {
         let doubts = metrics.doubts.clone();
         let withheld = metrics.withheld.clone();
         let rules = Rules { ordering, time_zone, sent_ahead_ms_max, doubts, withheld };
-        let parser = with_sketcher(parser, platbook_listing::internal::sketch);
+        let parser = parser.with_sketcher(platbook_listing::sketch::sketch);
         let preparer =
             Preparer::new(parser, dictionaries.clone(), trainer, read_priority.clone(), rules);
         let ordering = OrderingGuard::new(ordering, leaders.clone());

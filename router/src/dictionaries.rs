@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use platbook_protocol::ShardId;
-use platbook_protocol::codec;
 use platbook_protocol::frame::{Dictionary, FrameError};
-use platbook_protocol::internal::DictionaryName;
+use platbook_protocol::history::calls::DictionaryName;
 use platbook_protocol::rpc::{GetDictionary, RpcError};
+use platbook_protocol::{ShardId, codec};
 use tokio::time::Instant;
 use tracing::warn;
 

@@ -19,9 +19,11 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use platbook_protocol::backup::RestorePoint;
-use platbook_protocol::internal::{
-    CheckHistory, CheckSystemHistory, DeclareRewind, HistoryEnd, Marks, Point, marks_of,
+use platbook_protocol::history::Point;
+use platbook_protocol::history::calls::{
+    CheckHistory, CheckSystemHistory, DeclareRewind, HistoryEnd,
 };
+use platbook_protocol::history::marks::{Marks, marks_of};
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -314,7 +316,7 @@ mod tests {
     use bytes::Bytes;
     use futures_util::future::BoxFuture;
     use platbook_protocol::Seq;
-    use platbook_protocol::internal::{Era, Eras};
+    use platbook_protocol::history::{Era, Eras};
     use platbook_protocol::map::{ClusterId, Node};
     use platbook_protocol::rpc::RpcError;
     use platbook_server::local_calls::{AnswerCalls, LocalCalls};

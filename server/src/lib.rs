@@ -35,18 +35,16 @@ mod clock;
 pub mod cluster_clock;
 mod connection;
 mod drained_body;
-mod durable;
+pub mod durable;
 mod error;
 pub mod fuzz;
-#[doc(hidden)]
-pub mod internal;
-mod last_error;
+pub mod last_error;
 mod limits;
 pub mod local_calls;
 pub mod metrics;
 pub mod net;
-mod panics;
-mod relay;
+pub mod panics;
+pub mod relay;
 mod renewal;
 mod security;
 mod server;
@@ -68,7 +66,7 @@ pub use error::{AccessError, ListenError};
 pub use limits::{Http2Limits, Limits};
 pub use security::{Security, SecurityFlags};
 pub use server::Server;
-pub use status::{FullResponse, Status, WithStatus, text};
+pub use status::{BUILD, FullResponse, Status, WithStatus, text};
 
 #[deprecated(note = "renamed to `FullResponse`")]
 #[doc(hidden)]

@@ -161,7 +161,7 @@ impl Page {
 
     /// Adds the metric that names the release of this process.
     pub fn put_build_info(&mut self) {
-        let labels = [("version", env!("CARGO_PKG_VERSION")), ("build", crate::internal::BUILD)];
+        let labels = [("version", env!("CARGO_PKG_VERSION")), ("build", crate::BUILD)];
         self.help("platbook_build_info", "Always 1; the labels name the release.");
         self.put_labelled("platbook_build_info", &labels, 1);
     }

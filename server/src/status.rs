@@ -95,3 +95,10 @@ pub fn text(status: u16, text: impl Into<String>) -> FullResponse {
         .body(Full::new(Bytes::from(text.into())))
         .expect("status and header are valid")
 }
+
+/// Names this build. Packages set it to their commit.
+pub const BUILD: &str = match option_env!("PLATBOOK_BUILD") {
+    Some(build) => build,
+    None if cfg!(debug_assertions) => "development",
+    None => "release",
+};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use platbook_chaos_tests::cluster::free_addresses;
-pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
+pub(crate) use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

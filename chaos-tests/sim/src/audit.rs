@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use http::Method;
 use platbook_chaos_tests::changes::check::StreamCheck;
-use platbook_chaos_tests::internal::compare_rows;
 use platbook_chaos_tests::operator::oracle;
 use platbook_chaos_tests::ordering::{self, Workloads};
-use platbook_protocol::ShardId;
-use platbook_protocol::codec;
+use platbook_chaos_tests::redelivery::compare_rows;
 use platbook_protocol::rpc::{GetStatus, NodeStatus, RpcError};
+use platbook_protocol::{ShardId, codec};
 use tokio::time::sleep;
 
 use crate::copies::ARCHIVE_ZIP;

@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platbook_engine::internal::{count_rows_for_test, lose_registers_for_test, lose_zip_for_test};
 use platbook_engine::store::Store;
+use platbook_engine::store::silent_loss::{
+    count_rows_for_test, lose_registers_for_test, lose_zip_for_test,
+};
 use platbook_protocol::{NodeId, Zip};
 
 use crate::story;

@@ -1,11 +1,11 @@
-//! Runs the redelivery scenario of [`platbook_chaos_tests::internal`] on the simulated machines.
+//! Runs the redelivery scenario of [`platbook_chaos_tests::redelivery`] on the simulated machines.
 //!
 //! The damaged leader reports wrong outcomes, which the usual workloads would rightly reject. The
 //! scenario therefore follows their final checks, in the cluster that the other faults have left.
 
 use std::rc::Rc;
 
-use platbook_chaos_tests::internal::{Nodes, Redeliveries};
+use platbook_chaos_tests::redelivery::{Nodes, Redeliveries};
 use platbook_protocol::NodeId;
 
 use crate::machines::Machines;

@@ -1,4 +1,4 @@
-//! Runs the rewind scenario of [`platbook_chaos_tests::internal`] on the simulated machines.
+//! Runs the rewind scenario of [`platbook_chaos_tests::rewind`] on the simulated machines.
 //!
 //! A rewind breaks the assumptions of Raft and may lose writes, so such a run has neither the usual
 //! workloads nor Raft's invariants. Its incidents happen between the copy of the disks and their
@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use platbook_chaos_tests::internal::{self, Extent, Rewinds};
 use platbook_chaos_tests::operator::Chance;
+use platbook_chaos_tests::rewind::{Extent, Rewinds};
 use platbook_engine::log::faults::FaultyFiles;
 
 use crate::incidents::{Administrator, Incident};
@@ -34,7 +34,7 @@ impl Site {
     }
 }
 
-impl internal::Machines for Site {
+impl platbook_chaos_tests::rewind::Machines for Site {
     async fn kill(&mut self, node: usize) -> Result<(), String> {
         self.machines.kill(self.member(node)).await;
         Ok(())
@@ -106,7 +106,7 @@ pub(crate) async fn run(
             let is_early = |one: &Incident| *one == Incident::Replace || one.damages();
             let (early, late) = plan.incidents.iter().copied().partition(is_early);
             site.due = early;
-            internal::Machines::meanwhile(&mut site).await?;
+            platbook_chaos_tests::rewind::Machines::meanwhile(&mut site).await?;
             site.due = late;
         }
         story::tell(&format!("rewind {extent:?}"));
@@ -114,5 +114,5 @@ pub(crate) async fn run(
         let round = rewinds.round(&mut site, *extent).await;
         round.map_err(|violation| format!("rewind {extent:?}: {violation}"))?;
     }
-    internal::compare_rows(routers).await
+    platbook_chaos_tests::redelivery::compare_rows(routers).await
 }

@@ -6,7 +6,7 @@
 //! - `reloads` moves listings away and back, and abandons writes that it promised to resend.
 //! - `corrections` has future times stored, and checks that they have no lasting effect.
 
-pub(crate) mod corrections;
+pub mod corrections;
 mod counters;
 mod reloads;
 mod sequence;

@@ -10,7 +10,7 @@
 //! - The cluster then gets a new incarnation and deletes its consumer groups.
 //! - All replicas become identical without an administrator.
 
-pub(crate) mod processes;
+pub mod processes;
 pub(crate) mod store;
 
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
-use platbook_protocol::internal::{LateEvent, Note, split_record};
+use platbook_protocol::late::stream::{LateEvent, Note, split_record};
 use platbook_protocol::listing::Summary;
 use platbook_protocol::records::{Record, RecordChange, RecordOp, RecordPassage, RecordReason};
 use platbook_protocol::{ListingId, Zip};

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use platbook_protocol::internal::{Marks, marks_of, with_marks};
+use platbook_protocol::history::marks::{Marks, marks_of, with_marks};
 use platbook_protocol::token::{Position, Token as Vector};
 use platbook_protocol::{ListingId, Revision, Seq, ShardId, Zip};
 

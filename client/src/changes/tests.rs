@@ -371,7 +371,8 @@ fn a_token_of_a_later_format_is_kept_as_it_is() {
 
 #[test]
 fn a_token_that_the_client_has_advanced_keeps_its_eras() {
-    use platbook_protocol::internal::{Era, Marks, marks_of, with_marks};
+    use platbook_protocol::history::Era;
+    use platbook_protocol::history::marks::{Marks, marks_of, with_marks};
 
     let marks: Marks = SHARDS.map(|shard| (ShardId(shard), Era(shard + 7))).into();
     let start = vector(Position::Follow { seq: Seq(SNAPSHOT) });

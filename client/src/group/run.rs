@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use http::header::ACCEPT;
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::marks_of;
+use platbook_protocol::history::marks::marks_of;
 use platbook_protocol::problem::Code;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

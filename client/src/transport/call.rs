@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue, Method};
-use platbook_protocol::internal::LATE_PREFERENCE;
+use platbook_protocol::late::LATE_PREFERENCE;
 
 /// One request.
 #[derive(Clone, Debug)]

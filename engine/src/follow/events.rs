@@ -1,9 +1,9 @@
 //! Joins effects records with their log entries, which have the bodies and the messages.
 
 use bytes::Bytes;
+use platbook_protocol::command::{Command, Operation, Submission};
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::internal::command::{Command, Operation, Submission};
-use platbook_protocol::internal::{LateReport, Origin, Received, Rule};
+use platbook_protocol::late::{LateReport, Origin, Received, Rule};
 use platbook_protocol::op::Body;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 

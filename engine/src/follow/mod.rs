@@ -19,7 +19,7 @@
 //!   consumer receives `Gone`.
 
 mod backlog;
-pub(crate) mod events;
+pub mod events;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
-use platbook_protocol::internal::agreement::{ComparisonCursor, Tenure};
-use platbook_protocol::internal::{Received, RegisterState};
+use platbook_protocol::agreement::Tenure;
+use platbook_protocol::agreement::calls::ComparisonCursor;
+use platbook_protocol::late::Received;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::row::Row;
 use platbook_protocol::{Slot, TimeMs, Zip, codec};
 
@@ -168,7 +170,7 @@ pub fn unsettled_register(
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::internal::Era;
+    use platbook_protocol::history::Era;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Encodes and reads the checkpoints of the system shard.
 
-use platbook_protocol::internal::Checkpoint;
+use platbook_protocol::checkpoint::Checkpoint;
 
 use super::key::{self, Key};
 use super::layout::{LayoutError, Reader, Writer};

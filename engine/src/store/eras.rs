@@ -1,7 +1,7 @@
 //! The stored eras of a shard, which identify its history.
 
 use platbook_protocol::Seq;
-use platbook_protocol::internal::{Era, Eras};
+use platbook_protocol::history::{Era, Eras};
 
 use super::ShardStore;
 use super::key::Key;

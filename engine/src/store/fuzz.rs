@@ -1,6 +1,6 @@
 //! Fuzz target for snapshot streams, keys and values.
 
-use platbook_protocol::internal::agreement::Tenure;
+use platbook_protocol::agreement::Tenure;
 
 use super::agreement::{self, DueComparison};
 use super::key::Key;

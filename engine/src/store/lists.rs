@@ -1,10 +1,11 @@
 //! Lists quarantined messages, suspects and unsettled registers for administrators and the sweeper.
 
-use platbook_protocol::internal::{RegisterState, Standing, SuspectReason};
 use platbook_protocol::op::Body;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Register, Suspicion};
 use platbook_protocol::rpc::QuarantineRecord;
 use platbook_protocol::rpc::lookup::Winners;
+use platbook_protocol::vetting::suspects::{Standing, SuspectReason};
 use platbook_protocol::{Slot, TimeMs};
 
 use super::db::Access;

@@ -19,52 +19,52 @@
 //! 9. `contents/`: the count and hash by which a replica checks itself.
 //!    `agreement`: the reads that compare rows with registers.
 
-pub(crate) mod agreement;
+pub mod agreement;
 mod apply;
-pub(crate) mod capture;
+pub mod capture;
 mod census;
 mod changes;
-pub(crate) mod checkpoints;
-pub(crate) mod command_sum;
+pub mod checkpoints;
+pub mod command_sum;
 mod compaction;
 mod config;
 mod consumer_groups;
-pub(crate) mod contents;
+pub mod contents;
 mod db;
-pub(crate) mod eras;
+pub mod eras;
 #[doc(hidden)]
 pub mod fuzz;
-pub(crate) mod headcount;
+pub mod headcount;
 mod inspect;
 mod install;
 mod journal;
 mod key;
 mod layout;
-pub(crate) mod lists;
+pub mod lists;
 mod node;
 mod options;
-pub(crate) mod ordering_cache;
+pub mod ordering_cache;
 mod phase;
 mod prefetch;
 mod ranges;
-pub(crate) mod reply;
+pub mod reply;
 mod salvage;
 mod scan;
 mod scrub;
 mod shard;
-pub(crate) mod silent_loss;
+pub mod silent_loss;
 mod snapshot;
 mod split;
 mod stream;
 #[cfg(test)]
 mod tests;
-pub(crate) mod times;
-pub(crate) mod usage;
+pub mod times;
+pub mod usage;
 mod value;
 mod working_set;
 
 use bytes::Bytes;
-use platbook_protocol::internal::command::Command;
+use platbook_protocol::command::Command;
 use platbook_protocol::op::OpOutcome;
 use platbook_protocol::{Revision, Seq, TimeMs};
 

@@ -8,7 +8,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-use platbook_protocol::internal::command::{Command, Operation, Submission};
+use platbook_protocol::command::{Command, Operation, Submission};
 use platbook_protocol::level::Level;
 use platbook_protocol::register::Message;
 use platbook_protocol::{Slot, SlotRange};

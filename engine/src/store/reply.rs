@@ -1,6 +1,6 @@
 //! The result of applying an entry, and its released form.
 
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 
 use super::Applied;
 use crate::system::SystemAnswer;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, TryLockError};
 
 use platbook_protocol::coordination::Coordination;
-use platbook_protocol::internal::Received;
+use platbook_protocol::late::Received;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{RowView, ZipState};

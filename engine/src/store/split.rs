@@ -16,7 +16,7 @@
 use std::sync::PoisonError;
 
 use bytes::Bytes;
-use platbook_protocol::internal::command::{Command, Split};
+use platbook_protocol::command::{Command, Split};
 use platbook_protocol::lineage::at_birth;
 use platbook_protocol::{ReplicaId, Seq, ShardId, Slot, SlotRange, TimeMs};
 

@@ -1,6 +1,6 @@
 //! Exposes what a shard knows about wrong clocks.
 
-use platbook_protocol::internal::ShardTimes;
+use platbook_protocol::future::shard_times::ShardTimes;
 
 use super::shard::ShardStore;
 

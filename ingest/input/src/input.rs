@@ -113,7 +113,7 @@ impl Input {
     }
 
     /// Returns whether a header names the fields of all records.
-    pub(crate) fn has_columns(&self) -> bool {
+    pub fn has_columns(&self) -> bool {
         matches!(self.state, State::Table(_) | State::Rets(_))
     }
 
@@ -137,15 +137,18 @@ impl Input {
         }
     }
 
-    pub(crate) fn ends_inside_row(&self) -> bool {
+    /// Returns whether a table's last row lacks cells and a line ending, as if it was cut off.
+    pub fn ends_inside_row(&self) -> bool {
         matches!(&self.state, State::Table(table) if table.is_cut)
     }
 
-    pub(crate) fn column_names(&self) -> Vec<&str> {
+    /// Returns the names in a table's header, or none for other formats.
+    pub fn column_names(&self) -> Vec<&str> {
         if let State::Table(table) = &self.state { table.column_names() } else { Vec::new() }
     }
 
-    pub(crate) fn pages(&self) -> &[Page] {
+    /// Returns the API pages that a [`crate::Reader`] has seen so far.
+    pub fn pages(&self) -> &[Page] {
         match &self.state {
             State::Json(json) => &json.log.pages,
             State::Rets(rets) => &rets.pages,

@@ -30,15 +30,13 @@ mod decompress;
 pub mod error;
 mod foreign;
 pub mod input;
-#[doc(hidden)]
-pub mod internal;
-mod json;
+pub mod json;
 mod lines;
 pub mod options;
 pub mod reader;
 pub mod record;
 mod rets;
-mod table;
+pub mod table;
 mod text;
 mod workbook;
 

@@ -44,7 +44,7 @@ pub struct Layout {
     /// The names on the way to the array of records in a JSON document, if they are unusual.
     pub records: Vec<String>,
     /// Whether GeoJSON features become flat records.
-    pub(crate) reads_features: bool,
+    pub reads_features: bool,
 }
 
 /// The role of [`Options::id_name`] in finding a table's header.

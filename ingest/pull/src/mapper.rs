@@ -12,7 +12,9 @@ use platbook_client::ListingId;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parsed, Parser, minify};
 use platbook_protocol::problem::Code;
-use platbook_source::internal::{OnContradiction, ValueFindings, check_flags_of, collect_findings};
+use platbook_source::check::Findings as ValueFindings;
+use platbook_source::source::{OnContradiction, collect_findings};
+use platbook_source::unclear_flags::check_flags_of;
 use platbook_source::{Keys, Source, SourceArgs, SourceMapping};
 use xxhash_rust::xxh3::xxh3_64;
 

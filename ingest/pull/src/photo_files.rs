@@ -12,8 +12,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use platbook_client::changes::{ChangeOp, Event};
 use platbook_client::{Client, ListingId};
 use platbook_program::spill::{PARTITIONS, SpillWriter};
-use platbook_storage::Location;
-use platbook_storage::internal::photo_directory;
+use platbook_storage::{Location, photo_directory};
 use tokio::time::Instant;
 
 /// What follows the name of a photo in the file that records a failed download.

@@ -56,7 +56,7 @@ pub(crate) async fn run(args: &PullArgs, retirement: Retirement) -> Result<()> {
     if !args.dry_run {
         saved.remove().await?;
         if saved.has_checkpoints() {
-            platbook_watch::internal::forget(&client, &group_of(&source)).await?;
+            platbook_watch::forget(&client, &group_of(&source)).await?;
         }
     }
     let mut deleted = 0;

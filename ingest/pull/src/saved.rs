@@ -122,7 +122,7 @@ impl SavedPosition {
         let group = group_of(&self.source);
         tracing::warn!("the group {group} was deleted; copying the source again");
         // The checkpoint goes last, so that the next process completes an interrupted removal.
-        platbook_watch::internal::forget(&self.client, &group).await?;
+        platbook_watch::forget(&self.client, &group).await?;
         self.remove_groups(&self.groups().await?).await?;
         match self.checkpoints.delete(&self.checkpoint_name(), version).await {
             // Another process has deleted it, and has begun the new copy.

@@ -13,7 +13,7 @@ use platbook_protocol::backoff::Backoff;
 use platbook_protocol::group::is_name;
 use platbook_runtime::{Assignment, Monitor, Roster};
 use platbook_server::Clock;
-use platbook_watch::internal::{Awaited, Watch};
+use platbook_watch::{Awaited, Watch};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};

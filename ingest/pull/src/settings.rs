@@ -7,7 +7,6 @@ use platbook_client::ListingId;
 use platbook_http::encode;
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_source::Keys;
-use platbook_source::internal::id_prefix;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::args::PullArgs;
@@ -80,7 +79,7 @@ impl Settings {
             ensure!(is_name(name), "invalid name {name:?}: use letters, digits and `_`");
         }
         let reading = args.reading.open(Keys::Required)?;
-        let id_prefix = id_prefix(&reading).unwrap_or_default().to_string();
+        let id_prefix = reading.id_prefix().unwrap_or_default().to_string();
         let source = args.source.clone().unwrap_or_else(|| {
             let identity = format!("{url} {system:?} {id_prefix} {:?}", args.credentials.client_id);
             format!("{}-{:06x}", preset.name, xxh3_64(identity.as_bytes()) >> 40)

@@ -7,9 +7,9 @@ use platbook_protocol::TimeMs;
 use platbook_runtime::Monitor;
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::{Counter, Page};
-use platbook_watch::internal::{Hold, Watch};
+use platbook_watch::{Hold, Watch};
 
 use crate::position::Position;
 

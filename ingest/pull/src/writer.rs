@@ -9,13 +9,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_client::admin::QuarantinePut;
 use platbook_client::{Client, Listing, ListingId, Message};
-use platbook_listing::internal::{with_history, without_history};
+use platbook_listing::history::{with_history, without_history};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
+use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::problem::{Code, ErrorClass};
 use platbook_source::SourceArgs;
-use platbook_source::internal::replacement::{Columns, Profile, is_conflict, is_older};
-use platbook_watch::internal::Effect;
+use platbook_source::replacement::{Columns, Profile, is_conflict, is_older};
+use platbook_watch::Effect;
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 

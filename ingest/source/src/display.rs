@@ -7,8 +7,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use platbook_listing::internal::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict, display_flags};
-use platbook_listing::{Field, HiddenReason, Kind, Mapping, Record, Visibility};
+use platbook_listing::{
+    DisplayFlag, Field, HiddenReason, IGNORE_FLAGS, Kind, Mapping, Record, Subject, Verdict,
+    Visibility,
+};
 
 use crate::SourceMapping;
 use crate::apply::{View, interpret};
@@ -128,14 +130,14 @@ impl SourceMapping {
             additions.permissions.push((Field::IDXParticipationYN, "false".to_string()));
         }
         let whole = view.root.is_some().then(|| interpret(&view.top));
-        let flags = display_flags(whole.as_ref().unwrap_or(&view.native));
+        let flags = whole.as_ref().unwrap_or(&view.native).display_flags();
         let explained = flags.iter().filter(|flag| self.explains(flag, view, values));
         let pointers: Vec<_> = explained.map(|flag| quoted(&flag.pointer)).collect();
         if !pointers.is_empty() {
             additions.fields.push((IGNORE_FLAGS.to_string(), format!("[{}]", pointers.join(","))));
         }
         // The model does not look into every object, so it may not find the root by itself.
-        for flag in display_flags(&view.native) {
+        for flag in view.native.display_flags() {
             let is_seen = flags.iter().any(|seen| std::ptr::eq(seen.raw, flag.raw));
             if !is_seen && !self.explains(flag, view, values) {
                 let name = flag.pointer.trim_start_matches('/').replace("~1", "/");

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use platbook_input::BadRecord;
-use platbook_listing::internal::display_flags;
 use platbook_listing::{json, value};
-use platbook_protocol::internal::{Marker, Operation};
+use platbook_protocol::listing::operation::{Marker, Operation};
 use toml::Value;
 
 use crate::apply::interpret;
@@ -163,5 +162,5 @@ pub(crate) fn is_display_flag(member: &(String, &str)) -> bool {
         return false;
     }
     let record = interpret(&Object(vec![member.clone()]));
-    !record.permissions().is_empty() || display_flags(&record).iter().any(|flag| flag.is_clear)
+    !record.permissions().is_empty() || record.display_flags().iter().any(|flag| flag.is_clear)
 }

@@ -1,7 +1,7 @@
 //! Holds back the records that lack a `required` field, unless they must take effect.
 
 use platbook_input::BadRecord;
-use platbook_listing::internal::has_ended;
+use platbook_listing::price::has_ended;
 use platbook_listing::{Field, Kind, Visibility};
 
 use crate::SourceMapping;

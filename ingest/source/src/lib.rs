@@ -17,32 +17,30 @@
 #![deny(missing_docs)]
 
 mod apply;
-mod check;
-mod completeness;
+pub mod check;
+pub mod completeness;
 mod convert;
 mod date_order;
 mod dates;
-mod dating;
+pub mod dating;
 mod display;
 mod encoding;
 mod events;
 mod fragments;
-#[doc(hidden)]
-pub mod internal;
 mod key;
 mod mapping;
 mod object;
-mod other_keys;
+pub mod other_keys;
 mod period;
 mod position;
 mod records;
-mod replacement;
-mod source;
-mod suggest;
+pub mod replacement;
+pub mod source;
+pub mod suggest;
 #[cfg(test)]
 mod tests;
-mod unclear_flags;
-mod verbatim;
+pub mod unclear_flags;
+pub mod verbatim;
 
 pub use mapping::SourceMapping;
 pub use records::Records;

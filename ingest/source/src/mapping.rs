@@ -88,6 +88,11 @@ pub struct SourceMapping {
 }
 
 impl SourceMapping {
+    /// Returns the `id_prefix`, which may be empty.
+    pub fn id_prefix(&self) -> &str {
+        &self.id_prefix
+    }
+
     /// Reads a mapping file.
     ///
     /// # Errors
@@ -188,7 +193,7 @@ impl SourceMapping {
         let mut pointers = parts.chain(self.key.iter().flat_map(|key| &key.parts));
         let is_nested = pointers.any(|pointer| is_feature_part(pointer.parents()))
             || is_feature_part(&self.root.0);
-        platbook_input::internal::read_features(&mut layout, !is_nested);
+        layout.reads_features = !is_nested;
         layout
     }
 

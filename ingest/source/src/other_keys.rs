@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use platbook_input::internal::{portal_id, portal_id_columns};
+use platbook_input::table::portal::{portal_id, portal_id_columns};
 use platbook_listing::names::{contains_any, same};
 use platbook_listing::{Field, Kind, Listing, json};
 

@@ -112,6 +112,17 @@ impl SourceArgs {
 }
 
 impl Source {
+    /// Returns the `id_prefix`, which may be empty, or `None` if the source has no mapping.
+    pub fn id_prefix(&self) -> Option<&str> {
+        self.mapping.as_ref().map(SourceMapping::id_prefix)
+    }
+
+    /// Returns whether the source may store its homes a second time, under new keys.
+    pub fn accepts_other_keys(&self) -> bool {
+        let mapped = self.mapping.iter().flat_map(|mapping| &mapping.accepted);
+        self.accepted.iter().chain(mapped).any(|check| *check == crate::check::Check::OtherKeys)
+    }
+
     /// Starts reading `content`. If `path` is a regular file with that content, it may be read
     /// ahead to decide the order of its dates.
     ///
@@ -149,7 +160,7 @@ impl Source {
         if !self.detects_keys() {
             layout.id_column = IdColumn::Required;
             let is_nested = platbook_listing::mapping().keys().id.starts_with("/properties/");
-            platbook_input::internal::read_features(&mut layout, !is_nested);
+            layout.reads_features = !is_nested;
         }
         layout
     }

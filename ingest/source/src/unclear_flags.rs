@@ -8,7 +8,6 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use platbook_listing::internal::display_flags;
 use platbook_listing::{Record, mapping};
 use platbook_protocol::listing::Parsed;
 
@@ -38,7 +37,7 @@ impl Unclear {
             is_notification |= name == "Message";
         });
         // Most records have no flag at any depth, and need no second pass to remove an envelope.
-        if !is_notification && read.is_none_or(|record| display_flags(&record).is_empty()) {
+        if !is_notification && read.is_none_or(|record| record.display_flags().is_empty()) {
             return;
         }
         thread_local! {

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use platbook_client::answer::BulkAnswer;
-use platbook_protocol::internal::{Forwarded, ListingDigest, QueueOrder};
+use platbook_protocol::forward::{Forwarded, ListingDigest, QueueOrder};
 use platbook_protocol::listing::Parser;
 use tokio::time::Instant;
 use tracing::info;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use platbook_client::error::chain;
 use platbook_client::{Client, Error, ListingId};
-use platbook_listing::internal::{with_history, without_history};
+use platbook_listing::history::{with_history, without_history};
 use platbook_listing::read;
 use platbook_protocol::listing::{Listing, Parsed, Parser};
 use tokio::sync::watch;
@@ -218,7 +218,7 @@ async fn read_some(router: &Client, ids: Vec<ListingId>) -> Result<Stored, Error
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use platbook_listing::internal::History;
+    use platbook_listing::history::History;
 
     use super::*;
 

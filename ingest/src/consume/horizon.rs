@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use platbook_client::error::chain;
 use platbook_protocol::TimeMs;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};

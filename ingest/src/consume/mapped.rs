@@ -2,12 +2,11 @@
 
 use bytes::Bytes;
 use platbook_input::{BadRecord, Shape};
-use platbook_protocol::internal::{
-    KNOWN_OPERATION, MAPPED_ATTRIBUTE, UNCHANGED_VALUE, UNMAPPED_ATTRIBUTE,
-};
+use platbook_protocol::listing::operation::KNOWN_OPERATION;
+use platbook_protocol::listing::unavailable::UNCHANGED_VALUE;
 use platbook_protocol::listing::{ListingError, Parsed, Parser};
+use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_source::SourceMapping;
-use platbook_source::internal::prefix_of;
 
 use super::message::{self, Content};
 use crate::queue::Received;
@@ -56,7 +55,7 @@ pub(super) fn read(
 /// Records for the quarantine whether the body still needs its mapping.
 fn set_state(message: &mut Received, state: &str, mapping: &SourceMapping) {
     message.attributes.retain(|(name, _)| name != MAPPED_ATTRIBUTE && name != UNMAPPED_ATTRIBUTE);
-    message.attributes.push((state.to_string(), prefix_of(mapping).to_string()));
+    message.attributes.push((state.to_string(), mapping.id_prefix().to_string()));
 }
 
 /// Returns the code under which a message is quarantined, which is the one that a load reports.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
 use platbook_input::{Input, Options};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::QueueOrder;
+use platbook_protocol::forward::QueueOrder;
 use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::problem::Code;
 

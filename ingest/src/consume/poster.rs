@@ -13,7 +13,7 @@ use platbook_client::error::chain;
 use platbook_client::internal::forward;
 use platbook_protocol::TimeMs;
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::{FORWARDED_MAX, encode_forwarded, fingerprint};
+use platbook_protocol::forward::{FORWARDED_MAX, encode_forwarded};
 use platbook_server::trace::{self, Span, SpanKind};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
@@ -155,7 +155,7 @@ async fn send(ingest: &Ingest, batch: &[Pending]) -> Result<BulkAnswer, WriteErr
         None => {
             let bytes = batch.iter().map(|pending| pending.form.bytes(&pending.message)).sum();
             let messages = batch.iter().map(|pending| pending.form.forwarded(&pending.message));
-            forward(&ingest.router, encode_forwarded(fingerprint(&ingest.parser), messages, bytes))
+            forward(&ingest.router, encode_forwarded(ingest.parser.fingerprint(), messages, bytes))
         }
     };
     // Each message has its own timestamp. Use the oldest for the request, so that nothing depends

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use tokio::time::Instant;
 

@@ -1,9 +1,9 @@
 //! Shows the feed watch a sample of the listings that the store has acknowledged.
 
 use platbook_client::answer::BulkAnswer;
-use platbook_listing::internal::without_history;
+use platbook_listing::history::without_history;
 use platbook_protocol::listing::Parsed;
-use platbook_watch::internal::Effect;
+use platbook_watch::Effect;
 
 use super::form::Form;
 use super::ingester::Ingest;

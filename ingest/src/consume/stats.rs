@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use platbook_client::answer::BulkAnswer;
 use platbook_protocol::TimeMs;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
 
 use super::in_flight::InFlight;

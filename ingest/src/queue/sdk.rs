@@ -110,7 +110,7 @@ impl Settings {
 }
 
 fn loader(endpoint: Option<String>) -> ConfigLoader {
-    let loader = platbook_aws::internal::config_loader()
+    let loader = platbook_aws::config_loader()
         // Retries are left to the caller.
         .retry_config(RetryConfig::disabled())
         // An idle long poll looks like a stalled stream.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use platbook_ingest::config::ServeConfig;
 use platbook_protocol::problem::{Code, Problem};
-use platbook_watch::internal::Awaited;
+use platbook_watch::Awaited;
 use serde_json::{Value, json as value};
 use tokio::sync::watch;
 

@@ -65,7 +65,7 @@ async fn a_backlog_as_old_as_the_retention_is_a_possible_loss_even_without_check
         Setup::with_age(retention, ServeConfig::default(), async |call| half_is_away(&call)).await;
     setup.send(&[upsert(2)]).await;
     let running = setup.ingest(|_| {}).await;
-    let source = platbook_watch::internal::queue_source(&setup.queue_url);
+    let source = platbook_watch::queue_source(&setup.queue_url);
     let gap = format!("platbook_ingest_queue_gap{{source=\"{source}\"}}");
     let page = running.until_metric(&gap, 1.0).await;
     assert!(page.contains("may have expired unread"), "{page}");

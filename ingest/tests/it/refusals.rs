@@ -2,8 +2,8 @@
 
 use platbook_ingest::config::{QueueConfig, ServeConfig};
 use platbook_ingest::feed::Server;
-use platbook_ingest::internal::{Action, Policy};
 use platbook_ingest::queue::QueueClient;
+use platbook_ingest::{Action, Policy};
 use serde_json::json as value;
 use tokio_util::sync::CancellationToken;
 

@@ -12,7 +12,7 @@ use platbook_client::{Client, Error};
 use platbook_http::{Endpoint, Limits, SecretUrl};
 use platbook_protocol::backup::{RestoreState, RestoreStatus};
 use platbook_protocol::problem::Code;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use platbook_tls::{Identity, IdentityUsage, Source};
 

@@ -26,11 +26,7 @@ mod stored;
 mod tests;
 mod watch;
 
-/// Items for Platbook's own crates. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::hold::{Awaited, Hold, HoldError};
-    pub use crate::sample::Effect;
-    pub use crate::stored::{WatchError, accept, forget};
-    pub use crate::watch::{Watch, queue_source};
-}
+pub use hold::{Awaited, Hold, HoldError};
+pub use sample::Effect;
+pub use stored::{WatchError, accept, forget};
+pub use watch::{Watch, queue_source};

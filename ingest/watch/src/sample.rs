@@ -1,6 +1,5 @@
 //! Reduces a listing to the results of the checks that apply to it.
 
-use platbook_listing::internal::display_flags;
 use platbook_listing::names::is_any;
 use platbook_listing::{
     Date, Field, Frequency, HiddenReason, Listing, PropertyType, Record, Status, Visibility, value,
@@ -118,7 +117,7 @@ impl Sample {
         self.results.push((Check::Position, point.is_some()));
         self.results.extend(point.map(|point| (Check::Region, is_in_north_america(point))));
         let standard = listing.permissions().iter().map(|(field, _)| *field);
-        let by_meaning = display_flags(listing).iter().map(|flag| flag.subject.permission().0);
+        let by_meaning = listing.display_flags().iter().map(|flag| flag.subject.permission().0);
         let present: Vec<Check> = standard.chain(by_meaning).filter_map(flag_check).collect();
         let flags = [Check::ListingFlag, Check::AddressFlag, Check::LicenceFlag];
         self.results.extend(flags.map(|check| (check, present.contains(&check))));

@@ -1,7 +1,7 @@
 //! Sends generated feeds through the pure modules.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::CHECKPOINT_BYTES_MAX;
+use platbook_protocol::checkpoint::CHECKPOINT_BYTES_MAX;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

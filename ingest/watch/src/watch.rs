@@ -6,7 +6,7 @@ use std::time::Duration;
 use platbook_client::Client;
 use platbook_client::error::chain;
 use platbook_server::Clock;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};

@@ -4,7 +4,8 @@
 //! given. Every service that takes a `Filter` takes these too.
 
 use platbook_api::ApiError;
-use platbook_listing::internal::{History, origin_key, sources};
+use platbook_listing::history::History;
+use platbook_listing::provenance::{origin_key, sources};
 use platbook_listing::{Date, Field, Listing};
 use platbook_protocol::TimeMs;
 
@@ -76,7 +77,7 @@ impl Background {
 
     /// Returns whether the result of [`Background::matches`] depends on `stored_at`.
     pub fn needs_storage_time(&self, listing: &Listing<'_>) -> bool {
-        self.activity.days().is_some() && platbook_listing::internal::needs_storage_time(listing)
+        self.activity.days().is_some() && platbook_listing::events::needs_storage_time(listing)
     }
 
     /// Returns whether a listing meets the conditions on its source and its office.

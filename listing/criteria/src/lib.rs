@@ -4,13 +4,11 @@
 //! and matches them against the listing model. It contains the [`Criteria`] that a change-stream
 //! summary can be tested against: names, ranges of a [`NumericField`] and areas from [`place`].
 
-mod background;
-mod catalog;
+pub mod background;
+pub mod catalog;
 mod criteria;
 mod filter;
 pub mod fuzz;
-#[doc(hidden)]
-pub mod internal;
 mod keys;
 mod measure;
 mod number;
@@ -18,7 +16,7 @@ mod openapi;
 pub mod place;
 mod plural;
 pub mod public;
-mod strategy;
+pub mod strategy;
 
 pub use criteria::{Criteria, Limits, MAY_REPEAT, bad, places, value};
 pub use filter::{Filter, PURCHASE_MIN};

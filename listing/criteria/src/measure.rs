@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 use platbook_api::ApiError;
-use platbook_listing::internal::History;
+use platbook_listing::history::History;
 use platbook_listing::{Field, Listing, Market};
 
 use crate::{Limits, NumericField, bad, value};

@@ -5,7 +5,6 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::{listing, warned};
-use crate::internal::display_flags;
 use crate::{Listing, Mapping, Visibility};
 
 /// Returns the strongest restriction of a listing with a photo, or `unclear` if a harmless flag
@@ -17,7 +16,7 @@ fn outcome(fields: &str) -> &'static str {
         Visibility::AddressWithheld => "address",
         Visibility::Public if !listing.allows_valuation() => "valuation",
         Visibility::Public if listing.photos().is_empty() => "photos",
-        Visibility::Public if display_flags(&listing).iter().any(|one| !one.is_clear) => "unclear",
+        Visibility::Public if listing.display_flags().iter().any(|one| !one.is_clear) => "unclear",
         Visibility::Public => "public",
     }
 }

@@ -135,7 +135,7 @@ fn a_cost_has_the_period_in_its_value() {
 
 #[test]
 fn a_slip_is_a_price_with_another_number_of_digits() {
-    let is_slip = |price| crate::internal::is_slip(500_000, price);
+    let is_slip = |price| crate::price::is_slip(500_000, price);
     assert_eq!([49_500, 4_950_000, 20_000, 4_950, 495, 50, 1].map(is_slip), [true; 7]);
     assert_eq!([0, 100_000, 250_000, 500_000, 1_500_000].map(is_slip), [false; 5]);
 }

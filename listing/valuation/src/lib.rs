@@ -16,35 +16,33 @@
 #![deny(missing_docs)]
 
 mod accuracy;
-mod backtest;
-mod blend;
-mod block;
+pub mod backtest;
+pub mod blend;
+pub mod block;
 mod calibration;
 mod candidates;
 mod caveat;
 mod cholesky;
-mod condition;
-mod confidence;
+pub mod condition;
+pub mod confidence;
 mod details;
 mod estimate;
 mod facts;
 mod features;
 mod hedonic;
 mod home;
-mod index;
-#[doc(hidden)]
-pub mod internal;
-mod kriging;
+pub mod index;
+pub mod kriging;
 mod market;
-mod model;
+pub mod model;
 mod nearest;
 mod normal;
-mod pricing;
-mod reach;
-mod read;
-mod remarks;
-mod repair;
-mod repeats;
+pub mod pricing;
+pub mod reach;
+pub mod read;
+pub mod remarks;
+pub mod repair;
+pub mod repeats;
 #[cfg(test)]
 mod tests;
 mod unlocated;

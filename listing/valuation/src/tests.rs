@@ -320,7 +320,7 @@ fn a_batch_of_one_day_does_not_recentre_the_model_that_contains_it() {
             (sale.day, sale.price) = (FIRST_DAY + 20 + days_later, sale.price / 3 * 4);
         }
         let mut pairs = Vec::new();
-        internal::test_served_models(&sales, &mut |sale, interval| {
+        crate::backtest::test_served_models(&sales, &mut |sale, interval| {
             pairs.push((f64::from(sale.price), interval));
         });
         let accuracy = Accuracy::of(&pairs).unwrap();
@@ -336,14 +336,14 @@ fn the_confidence_is_not_high_if_the_comparables_are_weak_or_the_home_is_yet_to_
             "YearBuilt": 1970, "PublicRemarks": remarks});
         read("x", fields).unwrap().home
     };
-    let doubt = |home: Home| internal::doubt(&home, &model.estimate(&home, &[]).unwrap());
+    let doubt = |home: Home| crate::confidence::doubt(&home, &model.estimate(&home, &[]).unwrap());
     assert_eq!(doubt(home(2_200, "")), None);
-    assert_eq!(doubt(home(5_000, "")), Some(internal::Doubt::WeakComparables));
-    assert_eq!(doubt(home(8_000, "")), Some(internal::Doubt::UnusualSize));
+    assert_eq!(doubt(home(5_000, "")), Some(crate::confidence::Doubt::WeakComparables));
+    assert_eq!(doubt(home(8_000, "")), Some(crate::confidence::Doubt::UnusualSize));
     let ruin = home(2_200, "A fixer");
-    assert_eq!(doubt(ruin), Some(internal::Doubt::NeedsRepair));
+    assert_eq!(doubt(ruin), Some(crate::confidence::Doubt::NeedsRepair));
     let existing = model.estimate(&ruin.repaired().unwrap(), &[]).unwrap().interval;
-    let repaired = internal::after_repair(&model, &ruin, &Choice::default()).unwrap();
+    let repaired = crate::repair::after_repair(&model, &ruin, &Choice::default()).unwrap();
     assert_eq!((repaired.estimate, repaired.confidence), (existing.estimate, Confidence::Medium));
     assert!(repaired.p10 < 0.95 * existing.p10 && repaired.p90 > 1.05 * existing.p90);
 }

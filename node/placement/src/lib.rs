@@ -23,14 +23,10 @@ mod plan;
 mod repair;
 mod split;
 
+pub use blocked::blocked_repairs;
 pub use change::{Change, PlannedChange, Reason, settle};
 pub use measures::{Measures, NodeMeasures, Presence, ShardMeasures};
 pub use members::{MemberStep, Members, next_step};
 pub use order::{OrderError, carry_out};
 pub use plan::{due, forecast};
 pub use split::{SplitError, next_shard, publish, split};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::blocked::blocked_repairs;
-}

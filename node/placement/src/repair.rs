@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::internal::RepairBug;
 use platbook_protocol::map::{Replica, Shard};
+use platbook_protocol::planted::repair::RepairBug;
 
 use crate::change::{Change, PlannedChange, Reason};
 use crate::measures::Presence;

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_engine::internal::compact_slots;
-use platbook_protocol::internal::{NodeProgress, ReplicaState, Voting, assess_replicas};
+use platbook_engine::store::usage::compact_slots;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, Shard, ShardMap};
+use platbook_protocol::replication::{NodeProgress, ReplicaState, Voting, assess_replicas};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tokio::sync::Semaphore;
@@ -215,8 +215,8 @@ async fn verify(node: &Node, witnesses: &[(ShardId, Replica)]) -> Result<(), Str
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::internal::ReplicaProgress;
     use platbook_protocol::map::{ClusterId, Node};
+    use platbook_protocol::replication::ReplicaProgress;
 
     use super::*;
 

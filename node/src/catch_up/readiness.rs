@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platbook_protocol::ShardId;
-use platbook_protocol::internal::{
+use platbook_protocol::map::{REPLICAS_WANTED, ShardMap};
+use platbook_protocol::replication::{
     AssessedReplica, NodeProgress, ReplicaState, Voting, assess_replicas,
 };
-use platbook_protocol::map::{REPLICAS_WANTED, ShardMap};
 
 use crate::node::Node;
 
@@ -99,8 +99,8 @@ fn is_setback(map: &ShardMap, assessed: &AssessedReplica) -> bool {
 mod tests {
     use platbook_placement::Change;
     use platbook_protocol::NodeId;
-    use platbook_protocol::internal::ReplicaProgress;
     use platbook_protocol::map::{ClusterId, Node};
+    use platbook_protocol::replication::ReplicaProgress;
 
     use super::*;
 

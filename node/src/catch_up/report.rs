@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::StatusCode;
 use platbook_protocol::NodeId;
-use platbook_protocol::internal::{NodeProgress, ReplicaState, assess_replicas};
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::replication::{NodeProgress, ReplicaState, assess_replicas};
 
 use crate::client::{self, CallError};
 use crate::node::Node;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures_util::future::join_all;
 use platbook_protocol::ShardId;
-use platbook_protocol::internal::RepairBug;
 use platbook_protocol::map::{Replica, ShardMap};
+use platbook_protocol::planted::repair::RepairBug;
 use tokio::time::Instant;
 use tracing::{debug, error};
 

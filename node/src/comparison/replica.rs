@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::Capture;
-use platbook_protocol::internal::RepairBug;
+use platbook_engine::store::capture::Capture;
+use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures_util::future::join_all;
-use platbook_engine::internal::{Check, doubt_of};
+use platbook_engine::store::contents::check::Check;
+use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_protocol::map::Replica;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;

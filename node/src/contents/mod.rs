@@ -23,7 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_engine::internal::{doubt_of, is_counted};
+use platbook_engine::store::contents::check::is_counted;
+use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;

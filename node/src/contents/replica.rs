@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use platbook_engine::internal::doubt_of;
+use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_protocol::NodeId;
 use platbook_protocol::map::Replica;
 use tokio::time::Instant;

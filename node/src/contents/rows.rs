@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::internal::{DueComparison, due_comparison};
 use platbook_engine::store::MayWait;
-use platbook_protocol::internal::RepairBug;
-use platbook_protocol::internal::agreement::ComparisonCursor;
+use platbook_engine::store::agreement::{DueComparison, due_comparison};
+use platbook_protocol::agreement::calls::ComparisonCursor;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, Slot};

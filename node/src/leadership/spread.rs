@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::internal::ServingBug;
 use platbook_protocol::map::{Replica, ShardMap, Transitions};
+use platbook_protocol::planted::serving::ServingBug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
@@ -113,7 +113,7 @@ fn reaches_as_many(
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::internal::NodeProgress;
+    use platbook_protocol::replication::NodeProgress;
 
     use super::*;
 

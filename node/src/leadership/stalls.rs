@@ -13,8 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platbook_protocol::internal::{ReplicaState, ServingBug};
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::planted::serving::ServingBug;
+use platbook_protocol::replication::ReplicaState;
 use platbook_protocol::rpc::{GetStatus, NodeStatus};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;

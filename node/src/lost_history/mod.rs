@@ -27,10 +27,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platbook_engine::internal::{applied_commands, eras_of};
 use platbook_engine::log::Record;
 use platbook_engine::store::Position;
-use platbook_protocol::internal::{AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory};
+use platbook_engine::store::command_sum::applied_commands;
+use platbook_engine::store::eras::eras_of;
+use platbook_protocol::history::calls::{
+    AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory,
+};
 use platbook_protocol::{ReplicaId, slot};
 use platbook_server::blocking::blocking;
 
@@ -289,7 +292,7 @@ async fn ask(node: &Node, voter: ReplicaId, request: GetAppliedHistory) -> Optio
 #[cfg(test)]
 mod tests {
     use platbook_protocol::Seq;
-    use platbook_protocol::internal::Era;
+    use platbook_protocol::history::Era;
 
     use super::*;
 

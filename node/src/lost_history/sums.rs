@@ -4,7 +4,7 @@
 //! equal entries. The sums need no log, and unlike different contents, different sums cannot follow
 //! from damage.
 
-use platbook_engine::internal::{AppliedCommands, applied_commands};
+use platbook_engine::store::command_sum::{AppliedCommands, applied_commands};
 use platbook_protocol::ReplicaId;
 use tracing::debug;
 

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::slot_usage;
+use platbook_engine::store::usage::slot_usage;
 use platbook_engine::store::{ShardSnapshot, ShardStore};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::blocking::blocking;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
-use platbook_protocol::internal::ReplicaState;
+use platbook_protocol::replication::ReplicaState;
 use tokio::time::Instant;
 
 use super::types::{self, Types};
@@ -180,7 +180,7 @@ impl Commits {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::internal::ReplicaState::{Behind, Current, Disconnected, Snapshot};
+    use platbook_protocol::replication::ReplicaState::{Behind, Current, Disconnected, Snapshot};
 
     use super::*;
 

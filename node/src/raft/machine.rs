@@ -10,12 +10,12 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::Reply;
 use platbook_engine::log::GroupLog;
+use platbook_engine::store::reply::Reply;
 use platbook_engine::store::{self, EntryBody, Installer, Position, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
-use platbook_server::internal::catch_panic;
+use platbook_server::panics::catch_panic;
 
 use super::types::{self, Entry, LogId, RaftResponse, SnapshotMeta, StoredMembership, Types};
 use super::{log, wire};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use openraft::{RaftMetrics, ServerState};
 use platbook_protocol::ReplicaId;
-use platbook_protocol::internal::{RepairBug, ReplicaProgress, ReplicaState, Voting};
+use platbook_protocol::planted::repair::RepairBug;
+use platbook_protocol::replication::{ReplicaProgress, ReplicaState, Voting};
 use tokio::time::Instant;
 
 use super::group::RaftGroup;

@@ -24,8 +24,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
 use platbook_protocol::ReplicaId;
-use platbook_protocol::internal::ServingBug;
 use platbook_protocol::level::Level;
+use platbook_protocol::planted::serving::ServingBug;
 use platbook_protocol::rpc::RpcError;
 use tokio::sync::mpsc;
 

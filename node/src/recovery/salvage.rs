@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use platbook_engine::internal::is_intact;
+use platbook_engine::store::contents::check::is_intact;
 use platbook_engine::store::{
     ForkKind, SalvageReport, ShardSource, ShardStore, Store, StoreConfig,
 };

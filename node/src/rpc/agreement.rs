@@ -1,10 +1,10 @@
 //! RPCs that compare rows with registers.
 
 use bytes::Bytes;
-use platbook_protocol::id::check_listing_id;
-use platbook_protocol::internal::agreement::{
+use platbook_protocol::agreement::calls::{
     CompareRows, ComparedRows, DOUBTS_MAX, Difference, RealignListings,
 };
+use platbook_protocol::id::check_listing_id;
 use platbook_protocol::level::Level;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, codec};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_protocol::backup::{OrderingPage, ReadOrderingPage, RestorePoint};
-use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};

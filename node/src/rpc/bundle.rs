@@ -8,10 +8,10 @@ use futures_util::{FutureExt, StreamExt};
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use platbook_protocol::codec;
-use platbook_protocol::internal::{
+use platbook_protocol::bundle::{
     BUNDLE_CALLS_MAX, BUNDLED_CALLS, BundledCall, REPLY_HEAD_BYTES, WHOLE_BUNDLE, push_reply,
 };
+use platbook_protocol::codec;
 use platbook_protocol::rpc::RpcError;
 
 use super::service::{RpcResponse, bad_request, bytes};
@@ -91,7 +91,7 @@ fn chunk(replies: &[(u32, Bytes)]) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::internal::first_reply;
+    use platbook_protocol::bundle::first_reply;
 
     use super::*;
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{checkpoint_names, checkpoint_of};
-use platbook_protocol::group::is_name;
-use platbook_protocol::internal::command::SystemOperation;
-use platbook_protocol::internal::{
+use platbook_engine::store::checkpoints::{checkpoint_names, checkpoint_of};
+use platbook_protocol::checkpoint::{
     CHECKPOINT_BYTES_MAX, ChangeCheckpoint, Checkpoint, ListCheckpoints, ReadCheckpoint,
 };
+use platbook_protocol::command::SystemOperation;
+use platbook_protocol::group::is_name;
 use platbook_protocol::level::Level;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use platbook_engine::follow::Backlog;
 use platbook_engine::system::SystemAnswer;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::group::calls::{
     ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
 };
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, is_identity};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome, is_name};
-use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_engine::system::SystemAnswer;
-use platbook_protocol::codec;
-use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::level::{GetLevels, Levels, PrepareLevel, RaiseLevel};
 use platbook_protocol::map::{GetResources, Resources, ShardMap};
 use platbook_protocol::rpc::{
@@ -14,7 +13,7 @@ use platbook_protocol::rpc::{
     HelloAnswer, MapAnswer, MapPut, NodeStatus, PutDictionary, PutMap, ReplaceReplica,
     ReplicaStatus, RpcError, Transfer,
 };
-use platbook_protocol::{NodeId, ReplicaId, ShardId};
+use platbook_protocol::{NodeId, ReplicaId, ShardId, codec};
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 use tracing::warn;

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::suspects;
+use platbook_engine::store::lists::suspects;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::internal::command::{Operation, Operations, Response, level_of_operations};
-use platbook_protocol::internal::{ListPage, ProposeNamed, ZipEras};
+use platbook_protocol::command::{Operation, Operations, Response, level_of_operations};
+use platbook_protocol::history::calls::{ProposeNamed, ZipEras};
 use platbook_protocol::op::{BATCH_OPS_MAX, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{
     List, ListKind, Propose, ReadRegisters, ReadRows, ReadZipState, RegisterView, RowView,
     RpcError, ZipState,
 };
+use platbook_protocol::vetting::suspects::ListPage;
 use platbook_protocol::{ShardId, Slot, Zip};
 use platbook_server::blocking::blocking;
 

@@ -17,16 +17,17 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use platbook_engine::error::StoreError;
+use platbook_engine::follow::events::{Event, Events, FollowedReport, read_events};
 use platbook_engine::follow::{self, CatchUpPlan, Followed, RetainedChanges};
-use platbook_engine::internal::{Event, Events, FollowedReport, read_events};
 use platbook_engine::log::SharedLog;
 use platbook_engine::store::{PhaseContent, PhasePosition, PhaseRow, PhaseRows};
 use platbook_protocol::follow::{
     FOLLOW_ZIPS_MAX, Follow, FollowMessage, FollowStart, NewestChange, push_start,
 };
-use platbook_protocol::internal::{
-    Era, EraStart, FollowEras, LateEvent, Note, Origin, Point, push_era, push_noted_message,
-};
+use platbook_protocol::history::calls::{EraStart, FollowEras, push_era};
+use platbook_protocol::history::{Era, Point};
+use platbook_protocol::late::Origin;
+use platbook_protocol::late::stream::{LateEvent, Note, push_noted_message};
 use platbook_protocol::op::Body;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::Position;

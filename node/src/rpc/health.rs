@@ -3,7 +3,7 @@
 use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::codec;
-use platbook_protocol::internal::NodeProgress;
+use platbook_protocol::replication::NodeProgress;
 use platbook_protocol::rpc::RpcError;
 
 use super::service::bad_request;

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{AppliedCommands, applied_commands, eras_of};
+use platbook_engine::store::command_sum::{AppliedCommands, applied_commands};
+use platbook_engine::store::eras::eras_of;
 use platbook_engine::system::SystemAnswer;
-use platbook_protocol::internal::command::SystemOperation;
-use platbook_protocol::internal::{
-    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, Eras, GetAppliedHistory,
-    HistoryEnd, Point, ZipEras,
+use platbook_protocol::command::SystemOperation;
+use platbook_protocol::history::calls::{
+    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, GetAppliedHistory, HistoryEnd,
+    ZipEras,
 };
+use platbook_protocol::history::{Eras, Point};
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError, ZipState};

@@ -1,7 +1,7 @@
 //! Reads and records the cluster's [ordering mode](platbook_protocol::ordering).
 
 use bytes::Bytes;
-use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::level::Level;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering, SEQUENCED, SETTING};
 use platbook_protocol::rpc::{Consistency, RpcError};

@@ -10,8 +10,8 @@ use futures_util::StreamExt;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Incoming;
-use platbook_server::internal::{RELAY_TO_HEADER, frames_of, write_body};
 use platbook_server::net::TcpStream;
+use platbook_server::relay::{RELAY_TO_HEADER, frames_of, write_body};
 
 use super::service::{RpcResponse, text};
 use crate::node::Node;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_engine::internal::times_of;
-use platbook_protocol::internal::command::Response;
+use platbook_engine::store::times::times_of;
+use platbook_protocol::command::Response;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::RpcError;

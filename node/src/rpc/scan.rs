@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{Keep, RowScan, ShardStore};
-use platbook_protocol::internal::{ZIP_ERAS_HEADER, ZipEras};
+use platbook_protocol::history::calls::{ZIP_ERAS_HEADER, ZipEras};
 use platbook_protocol::listing::Matcher;
 use platbook_protocol::rpc::scan::{Rescan, ResumeScan};
 use platbook_protocol::rpc::{RpcError, Scan, ScanShard, ZipState};

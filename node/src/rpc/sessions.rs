@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::TimeMs;
+use platbook_protocol::command::SystemOperation;
+use platbook_protocol::correction::CORRECTION_MS;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
 use platbook_protocol::group::roster::SESSION_MS_MAX;
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome};
-use platbook_protocol::internal::CORRECTION_MS;
-use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::rpc::RpcError;
 use tracing::{debug, info};
 

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use platbook_engine::follow::Backlog;
+use platbook_protocol::command::Operation;
 use platbook_protocol::group::Offset;
-use platbook_protocol::internal::command::Operation;
 use platbook_protocol::rpc::RpcError;
 use platbook_server::blocking::blocking;
 use tracing::{info, warn};

@@ -26,10 +26,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{Events, Reply};
+use platbook_engine::follow::events::Events;
 use platbook_engine::store::ShardStore;
+use platbook_engine::store::reply::Reply;
 use platbook_engine::system::SystemAnswer;
-use platbook_protocol::internal::command::{Command, Outcome, SystemOperation};
+use platbook_protocol::command::{Command, Outcome, SystemOperation};
 use platbook_protocol::op::Stamp;
 use platbook_protocol::register::Recreate;
 use platbook_protocol::repair::Repair;

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_engine::internal::Reply;
-use platbook_protocol::internal::Era;
-use platbook_protocol::internal::command::{Header, Outcome};
+use platbook_engine::store::reply::Reply;
+use platbook_protocol::command::{Header, Outcome};
+use platbook_protocol::history::Era;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Stamp};
 use platbook_protocol::row::CATCH_UP_RETENTION_MS;
@@ -180,7 +180,7 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::TimeMs;
-    use platbook_protocol::internal::command::Command;
+    use platbook_protocol::command::Command;
     use platbook_protocol::register::Recreate;
 
     use super::*;

@@ -10,7 +10,7 @@ pub(super) mod unconfirmed;
 
 use std::time::Duration;
 
-use platbook_protocol::internal::command::{Operation, Outcome};
+use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::level::Level;
 use platbook_protocol::rpc::RpcError;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::rpc::{GetMap, MapAnswer};
 use platbook_protocol::{NodeId, ShardId};
 use tracing::{debug, info, warn};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_placement::internal::blocked_repairs;
 use platbook_placement::{
-    Change, Measures, OrderError, PlannedChange, Presence, SplitError, carry_out, due, forecast,
+    Change, Measures, OrderError, PlannedChange, Presence, SplitError, blocked_repairs, carry_out,
+    due, forecast,
 };
 use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use platbook_protocol::ShardId;
-use platbook_protocol::internal::DeclareRewind;
+use platbook_protocol::history::calls::DeclareRewind;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use tracing::warn;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use platbook_placement::publish;
-use platbook_protocol::internal::command::{Command, Split};
+use platbook_protocol::command::{Command, Split};
 use platbook_protocol::map::{Shard as MapShard, ShardMap};
 use platbook_protocol::placement::PrepareSplit;
 use platbook_protocol::rpc::RpcError;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use platbook_protocol::internal::{NodeProgress, ReplicaState, Voting};
 use platbook_protocol::placement::{GetMeasures, NodeReport, ReplicaReport};
+use platbook_protocol::replication::{NodeProgress, ReplicaState, Voting};
 use platbook_protocol::{NodeId, Seq, ShardId, Zip};
 use serde_json::json;
 use tokio::time::Instant;

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::{applied_commands, eras_of, store_command_sum_for_test};
+use platbook_engine::store::command_sum::applied_commands;
+use platbook_engine::store::eras::eras_of;
+use platbook_engine::store::silent_loss::store_command_sum_for_test;
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
-use platbook_protocol::internal::command::Header;
+use platbook_protocol::command::Header;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpList, Stamp};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::lose_slots_for_test;
+use platbook_engine::store::contents::check::lose_slots_for_test;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_node::recovery::{Salvage, Survivors};
 use platbook_protocol::map::ShardMap;

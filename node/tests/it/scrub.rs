@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::harness::{Cluster, TIMEOUT};
-use platbook_engine::internal::compact_all;
+use platbook_engine::store::usage::compact_all;
 use platbook_engine::store::{Store, StoreConfig};
-use platbook_protocol::codec;
 use platbook_protocol::rpc::{Consistency, Scan, scan};
-use platbook_protocol::{NodeId, Zip};
+use platbook_protocol::{NodeId, Zip, codec};
 use serde_json::json;
 
 const ZIP: Zip = Zip::Code(*b"98103");

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use platbook_client::changes::{Change, ChangeOp, Changes, Event, Filter, FilterTransition, Start};
 use platbook_client::{ClientFlags, Error, Problem, ShardId, Token, Zip};
 use platbook_protocol::problem::Code;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 

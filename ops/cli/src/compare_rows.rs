@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use platbook_client::WriteError;
 use platbook_client::admin::Admin;
-use platbook_protocol::internal::agreement::{ComparedRows, Remedy};
+use platbook_protocol::agreement::calls::{ComparedRows, Remedy};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use serde::Deserialize;

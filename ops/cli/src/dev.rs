@@ -16,7 +16,7 @@ use hyper_util::rt::TokioExecutor;
 use platbook_ingest::{IngestConfig, ServeConfig, feed};
 use platbook_node::NodeConfig;
 use platbook_router::Config as RouterConfig;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use platbook_tls::{Role, Source};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use platbook_client::ClientFlags;
-use platbook_watch::internal::accept;
+use platbook_watch::accept;
 
 use crate::output;
 

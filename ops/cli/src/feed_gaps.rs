@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::Context;
 use platbook_client::error::chain;
 use platbook_client::{Client, ClientFlags, TimeMs};
-use platbook_ingest::internal::{ComparedCopy, close_gaps, dismiss_gap};
+use platbook_ingest::{ComparedCopy, close_gaps, dismiss_gap};
 
 use crate::output;
 use crate::screen::Screen;

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use platbook_input::internal::ends_inside_row;
 use platbook_input::{BadRecord, Shape};
 use platbook_protocol::listing::Zone;
-use platbook_source::internal::{Completeness, VerbatimArgs, has_fixed_columns, id_prefix};
-use platbook_source::internal::{check_flags_ahead, check_flags_of, is_verbatim};
+use platbook_source::completeness::{Completeness, has_fixed_columns};
+use platbook_source::unclear_flags::{check_flags_ahead, check_flags_of};
+use platbook_source::verbatim::{VerbatimArgs, is_verbatim};
 use platbook_source::{Keys, Source, SourceArgs};
 
 use crate::own_files::{VERBATIM_HINT, undo_message};
@@ -166,7 +166,7 @@ impl Records {
             }
             self.mapped_columns.extend(reader.mapped_columns());
             self.completeness.add_file(path, self.count, reader);
-            if !self.is_quiet && ends_inside_row(reader.input()) {
+            if !self.is_quiet && reader.input().ends_inside_row() {
                 let warning = "the last row lacks cells and a line ending: it may be truncated";
                 Screen::new().say(&format!("{}: warning: {warning}", path.display()));
             }
@@ -191,12 +191,12 @@ impl Records {
 
     /// Returns the `id_prefix` of the mapping, which may be empty, or `None` without a mapping.
     pub(crate) fn id_prefix(&self) -> Option<&str> {
-        id_prefix(&self.source)
+        self.source.id_prefix()
     }
 
     /// Returns whether the homes may be stored a second time, under new keys.
     pub(crate) fn accepts_other_keys(&self) -> bool {
-        platbook_source::internal::accepts_other_keys(&self.source)
+        self.source.accepts_other_keys()
     }
 }
 

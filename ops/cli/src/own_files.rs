@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use platbook_protocol::ListingId;
 use platbook_protocol::listing::Parser;
-use platbook_source::internal::as_listing;
+use platbook_source::verbatim::as_listing;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

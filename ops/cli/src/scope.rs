@@ -7,9 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use platbook_listing::Field;
-use platbook_source::internal::replacement::{
-    Profile, is_conflict, label, lacks_columns, objection,
-};
+use platbook_source::replacement::{Profile, is_conflict, label, lacks_columns, objection};
 
 /// The number of groups that are counted for one facet and side.
 const GROUPS_MAX: usize = 1 << 18;

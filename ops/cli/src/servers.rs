@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use platbook_http::SecretUrl;
-use platbook_ingest::feed;
-use platbook_ingest::internal::{Action, Policy};
-use platbook_ingest::{IngestConfig, Ingester, SendConfig, ServeConfig};
+use platbook_ingest::{Action, IngestConfig, Ingester, Policy, SendConfig, ServeConfig, feed};
 use platbook_listing::mapping;
 use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning, run_tuned};
 use platbook_protocol::listing::Zone;
@@ -16,7 +14,7 @@ use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
 use platbook_server::Clock;
 use platbook_source::SourceMapping;
-use platbook_watch::internal::Awaited;
+use platbook_watch::Awaited;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::File;

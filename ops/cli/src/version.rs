@@ -2,7 +2,7 @@
 
 use platbook_protocol::codec::PROTOCOL_VERSION;
 use platbook_protocol::level::Levels;
-use platbook_server::internal::BUILD;
+use platbook_server::BUILD;
 
 use crate::output::{self, Format};
 

@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use anyhow::ensure;
 use platbook_client::zip::{SummaryRow, SummaryRows};
 use platbook_client::{ClientFlags, Zip, ZipListings, ZipQuery};
-use platbook_program::internal::csv;
+use platbook_program::csv;
 use serde_json::value::RawValue;
 
 use crate::listings::{COLUMNS, cells};

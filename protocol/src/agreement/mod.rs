@@ -18,8 +18,8 @@
 //!   accepts that version again.
 //! - A row is only rewritten or erased at a higher revision, so consumers follow.
 
-pub(crate) mod calls;
-pub(crate) mod realign;
+pub mod calls;
+pub mod realign;
 
 use bincode::{Decode, Encode};
 

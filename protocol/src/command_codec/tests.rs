@@ -8,7 +8,9 @@ use crate::conditional::WriteKey;
 use crate::coordination::Verdict;
 use crate::group::owner::{GroupAction, GroupRequest, Rank, Requester};
 use crate::group::{GroupChange, OffsetOutcome};
-use crate::internal::{Dating, DeclareRewind, Era, Policy, Purpose, Received, Sketch, Vetting};
+use crate::history::Era;
+use crate::history::calls::DeclareRewind;
+use crate::late::{Dating, Purpose, Received};
 use crate::level::Level;
 use crate::map::{ClusterId, Node, ShardMap};
 use crate::op::{Body, OpIter, OpList, Stamp};
@@ -17,6 +19,8 @@ use crate::register::{
 };
 use crate::row::{MARKER_RETENTION_MS, WriteOutcome};
 use crate::rpc::Proposed;
+use crate::vetting::sketch::Sketch;
+use crate::vetting::{Policy, Vetting};
 use crate::{Digest, NodeId, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip, codec};
 
 const ZIP: Zip = Zip::Code(*b"98103");
@@ -286,7 +290,7 @@ fn every_outcome_keeps_its_bytes_and_is_recognised_by_its_operation() {
 
 #[test]
 fn the_repairs_that_compare_rows_keep_their_bytes() {
-    use crate::internal::agreement::{ComparisonCursor, Realignment};
+    use crate::agreement::calls::{ComparisonCursor, Realignment};
     let realignment = Realignment {
         id: "a".into(),
         seen: (Revision(5), true),

@@ -21,7 +21,7 @@
 //! - A message that is accepted in the meantime counts as sent at its own time, although the
 //!   register gives it a future one.
 
-pub(crate) mod shard_times;
+pub mod shard_times;
 #[cfg(test)]
 mod tests;
 

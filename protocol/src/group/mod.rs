@@ -15,7 +15,7 @@ pub mod offset;
 pub mod owner;
 pub mod roster;
 pub mod seal;
-pub(crate) mod state;
+pub mod state;
 
 pub use offset::{Claim, Offset, OffsetOutcome};
 pub use roster::{ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease};

@@ -11,8 +11,8 @@
 //!
 //! [`marks`] adds eras to resume tokens, and [`calls`] defines the RPCs.
 
-pub(crate) mod calls;
-pub(crate) mod marks;
+pub mod calls;
+pub mod marks;
 
 use bincode::{Decode, Encode};
 

@@ -21,11 +21,11 @@
 //! Once all messages are acknowledged, replaying the reported ones gives the same history as
 //! replaying all of them, unless a report [says otherwise](LateReport::is_uncertain).
 
-pub(crate) mod stream;
+pub mod stream;
 #[cfg(test)]
 mod tests;
-pub(crate) mod trail;
-pub(crate) mod write;
+pub mod trail;
+pub mod write;
 
 use std::cmp::Ordering;
 

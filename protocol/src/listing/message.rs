@@ -78,8 +78,9 @@ pub struct Listing<'a> {
     /// Whether releases up to 0.1 parsed the price differently.
     is_corrected: bool,
     /// The location of an unclear display flag that withholds the listing from the public.
-    pub(crate) withholding_flag: Option<String>,
-    pub(crate) sketch: Option<Sketch>,
+    pub withholding_flag: Option<String>,
+    /// The sketch of the listing, if its parser makes them.
+    pub sketch: Option<Sketch>,
 }
 
 impl Parsed<'_> {
@@ -113,7 +114,7 @@ pub struct Parser {
     fields: FieldMap,
     mapping: Mapping,
     has_summaries: bool,
-    pub(crate) sketcher: Option<Sketcher>,
+    sketcher: Option<Sketcher>,
     plan: Plan,
 }
 
@@ -150,7 +151,13 @@ impl Parser {
         Parser { has_summaries: false, ..self }
     }
 
-    pub(crate) fn fingerprint(&self) -> u64 {
+    /// Sketches each listing in the same pass as its summary.
+    pub fn with_sketcher(self, sketcher: Sketcher) -> Parser {
+        Parser { sketcher: Some(sketcher), ..self }
+    }
+
+    /// Returns a hash of everything that determines the IDs, ZIPs and digests that it finds.
+    pub fn fingerprint(&self) -> u64 {
         let FieldMap { id, zip, modified } = &self.fields;
         crate::slot::hash([env!("CARGO_PKG_VERSION"), id, zip, modified].join("\0").as_bytes())
     }

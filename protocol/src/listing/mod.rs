@@ -9,7 +9,7 @@
 //! 6. [`members`]: field lookup by name, for columnar sinks.
 //! 7. [`ListingError`], [`Warning`]: rejections and non-fatal problems.
 
-pub(crate) mod bookkeeping;
+pub mod bookkeeping;
 mod calendar;
 pub mod digest;
 mod envelope;
@@ -20,7 +20,7 @@ pub mod members;
 pub mod message;
 pub mod minify;
 pub mod model;
-pub(crate) mod operation;
+pub mod operation;
 pub mod outline;
 mod plan;
 mod postal;
@@ -31,7 +31,7 @@ mod scan;
 mod string;
 pub mod summary;
 mod time;
-pub(crate) mod unavailable;
+pub mod unavailable;
 mod warning;
 mod zone;
 

@@ -15,8 +15,8 @@
 //!   version, so the router repeats an opt-out that [overrules](Sketch::overrules) the winner as a
 //!   conditional write, before it acknowledges the opt-out.
 
-pub(crate) mod sketch;
-pub(crate) mod suspects;
+pub mod sketch;
+pub mod suspects;
 #[cfg(test)]
 mod tests;
 

@@ -2,7 +2,7 @@
 
 use super::suspects::{ListPage, Standing};
 use super::*;
-use crate::internal::Rule;
+use crate::late::Rule;
 use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
 use crate::rpc::Listed;
 use crate::rpc::lookup::Winners;

@@ -5,10 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bincode::Decode;
 use bytes::Bytes;
-use platbook_protocol::codec;
+use platbook_protocol::command::{Outcome, Response};
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::ProposeNamed;
-use platbook_protocol::internal::command::{Outcome, Response};
+use platbook_protocol::history::calls::ProposeNamed;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use platbook_protocol::read_by_id::ListingView;
@@ -16,7 +15,7 @@ use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::rpc::{
     Consistency, Propose, ReadRegisters, ReadRows, RegisterView, RowView,
 };
-use platbook_protocol::{ListingId, ShardId, Zip};
+use platbook_protocol::{ListingId, ShardId, Zip, codec};
 
 use super::batcher::{Call, Kind};
 use super::fair_queue::BatchLimits;

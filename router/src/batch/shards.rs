@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::rpc::{Consistency, RegisterView, RowView};
 use platbook_protocol::{ListingId, ShardId, Zip};

@@ -1,7 +1,8 @@
 //! The JSON form of late reports, and of the messages that they and changes name.
 
 use platbook_protocol::Zip;
-use platbook_protocol::internal::{LateEvent, Received};
+use platbook_protocol::late::Received;
+use platbook_protocol::late::stream::LateEvent;
 use serde::Serialize;
 
 /// A message without its body.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use platbook_protocol::correction::follow_time;
 use platbook_protocol::follow::FollowMessage;
-use platbook_protocol::internal::follow_time;
-use platbook_protocol::internal::{Era, Marks, with_marks};
+use platbook_protocol::history::Era;
+use platbook_protocol::history::marks::{Marks, with_marks};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::{Position, Token, TokenError};
 use platbook_protocol::{Seq, ShardId, TimeMs};

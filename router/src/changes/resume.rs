@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::internal::{Marks, marks_of};
+use platbook_protocol::history::marks::{Marks, marks_of};
 use platbook_protocol::level::Level;
 use platbook_protocol::lineage::{self, CompletedSplit};
 use platbook_protocol::map::ShardMap;

@@ -13,7 +13,9 @@ use hyper::body::Incoming;
 use platbook_protocol::backoff::Backoff;
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::follow::{FOLLOW_MESSAGE_BYTES_MAX, Follow, FollowMessage, FollowStart};
-use platbook_protocol::internal::{Era, EraStart, FollowEras, decode_message, era_of_message};
+use platbook_protocol::history::Era;
+use platbook_protocol::history::calls::{EraStart, FollowEras, era_of_message};
+use platbook_protocol::late::stream::decode_message;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
@@ -25,9 +27,8 @@ use tracing::debug;
 use super::reader_position::advance;
 use super::replica_monitor::ReplicaMonitor;
 use super::shared_tail::{SharedTails, TailSubscription};
-use crate::nodes::ClusterView;
-use crate::nodes::call;
 use crate::nodes::link::{Link, Traffic};
+use crate::nodes::{ClusterView, call};
 
 /// Backoff between rounds of attempts across the replicas.
 const PAUSE_MIN: Duration = Duration::from_millis(5);

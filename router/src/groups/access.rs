@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use axum::extract::FromRequestParts;
 use http::request::Parts;
 use platbook_protocol::group::owner::{Access, PREFERENCE, Rank, Requester, is_identity};
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::problem::Code;
 use platbook_server::{Caller, Permission};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::{GroupAction, Requester};
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::problem::Code;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

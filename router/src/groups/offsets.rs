@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::group::calls::{Offsets, ReadOffsets};
 use platbook_protocol::group::offset::progress;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::group::{Claim, OffsetOutcome};
-use platbook_protocol::internal::Group;
-use platbook_protocol::internal::command::{Operation, Outcome};
 use platbook_protocol::lineage::Positions;
 use platbook_protocol::token::Position;
 use platbook_protocol::{ShardId, codec};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use platbook_protocol::group::calls;
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
@@ -175,7 +175,7 @@ mod tests {
         let read: Offsets = (1..).map(ShardId).zip(shards).collect();
         let group = Group {
             settings: GroupSettings { query: Vec::new(), lease: Lease { ms: 1, bytes: 1 } },
-            ownership: platbook_protocol::internal::Ownership::Adoptable,
+            ownership: platbook_protocol::group::state::Ownership::Adoptable,
             secret: [0; 32],
             start: read.keys().map(|shard| (*shard, Position::Follow { seq: Seq(0) })).collect(),
             origin: 1,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::lineage::Positions;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;
@@ -144,7 +144,7 @@ mod tests {
         };
         let group = Group {
             settings: GroupSettings { query: Vec::new(), lease: Lease { ms: 1, bytes: 1 } },
-            ownership: platbook_protocol::internal::Ownership::Adoptable,
+            ownership: platbook_protocol::group::state::Ownership::Adoptable,
             secret: [0; 32],
             start: of(&[1, 2, 3, 4]),
             origin: 1,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use platbook_protocol::internal::agreement::{ComparedRows, ComparisonCursor};
+use platbook_protocol::agreement::calls::{ComparedRows, ComparisonCursor};
 use platbook_protocol::level::Level;
 use serde::Deserialize;
 use tokio::time::Instant;

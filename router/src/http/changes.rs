@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use platbook_protocol::problem::Code;
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::reader::Reader;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use http::{StatusCode, Uri};
-use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
-use platbook_protocol::internal::{
+use platbook_protocol::checkpoint::{
     CHECKPOINT_BYTES_MAX, CHECKPOINTS_MAX, ChangeCheckpoint, Checkpoint, CheckpointChange,
     ListCheckpoints, ReadCheckpoint,
 };
+use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, codec};

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platbook_protocol::internal::{
+use platbook_protocol::map::{REPLICAS_WANTED, Replica, Shard, ShardMap};
+use platbook_protocol::replication::{
     AssessedReplica, NodeProgress, ReplicaLag, ReplicaProgress, ReplicaState, Voting,
     assess_replicas, broken_links,
 };
-use platbook_protocol::map::{REPLICAS_WANTED, Replica, Shard, ShardMap};
 use platbook_protocol::rpc::{NodeStatus, ReplicaStatus};
 use platbook_protocol::time::{CLOCK_ERROR_MS_MAX, TimeAnswer};
 use platbook_protocol::{NodeId, ReplicaId};

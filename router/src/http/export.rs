@@ -13,7 +13,7 @@ use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
 use platbook_protocol::token::{Position, Token};
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 
 use super::rendering::Rendering;
 use crate::app::App;

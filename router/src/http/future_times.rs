@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord, SavedRegister};
-use platbook_protocol::internal::{Lowering, future_time};
+use platbook_protocol::correction::Lowering;
+use platbook_protocol::future::future_time;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::{ShardId, Slot, TimeMs};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::GroupAction;
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::lineage::{self, Positions};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;

@@ -9,9 +9,10 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
-use platbook_protocol::internal::{Forwarded, Policy, decode_forwarded, fingerprint};
+use platbook_protocol::forward::{Forwarded, decode_forwarded};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
+use platbook_protocol::vetting::Policy;
 use platbook_server::Messages;
 
 use super::body::BodyReader;
@@ -66,7 +67,7 @@ fn decode(app: &App, bytes: &Bytes) -> Result<Vec<(u64, Source)>, ApiError> {
         ApiError::new(Code::UnsupportedMediaType, detail)
     })?;
     // Another parser might find a listing unchanged that this one would store differently.
-    if parser != fingerprint(app.preparer.parser()) {
+    if parser != app.preparer.parser().fingerprint() {
         return Err(incompatible(
             "the ingester and the router differ in their version, or in `id`, `zip` or `modified` \
              under `[fields]`",

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use platbook_protocol::ListingId;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 
 use super::reader::Reader;
 use super::rendering::{self, PumpError};

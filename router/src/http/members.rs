@@ -12,7 +12,7 @@ use platbook_protocol::group::offset::progress;
 use platbook_protocol::group::owner::{GroupAction, Requester};
 use platbook_protocol::group::roster::{SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::internal::Group;
+use platbook_protocol::group::state::Group;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::status::Renewal;

@@ -48,7 +48,7 @@ pub(crate) async fn version() -> axum::Json<serde_json::Value> {
     axum::Json(json!({
         "name": "platbook",
         "version": env!("CARGO_PKG_VERSION"),
-        "build": platbook_server::internal::BUILD,
+        "build": platbook_server::BUILD,
         "protocol": PROTOCOL_VERSION,
         "format": Levels::OWN.newest.0,
         "oldest_format": Levels::OWN.oldest.0,

@@ -9,7 +9,7 @@ use futures_util::{Stream, TryStreamExt, stream};
 use platbook_protocol::ListingId;
 use platbook_protocol::frame::Dictionary;
 use platbook_protocol::problem::Code;
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 use tokio::time::Instant;
 
 use crate::app::App;

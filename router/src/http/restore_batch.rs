@@ -11,13 +11,13 @@ use axum::body::Body;
 use axum::extract::State;
 use http::HeaderMap;
 use platbook_protocol::backup::{Rejection, RestoreBatch, RestoredListing, SavedMessage};
+use platbook_protocol::command::Operation;
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::Policy;
-use platbook_protocol::internal::command::Operation;
 use platbook_protocol::listing::Prepared;
 use platbook_protocol::op::PROPOSAL_BYTES_MAX;
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{IF_ABSENT, Message};
+use platbook_protocol::vetting::Policy;
 use platbook_protocol::{TimeMs, codec};
 use tokio::time::Instant;
 

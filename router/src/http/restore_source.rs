@@ -3,7 +3,7 @@
 //! A restore that began at an earlier level keeps its source in the
 //! [setting](super::restore_record), which therefore takes precedence.
 
-use platbook_protocol::internal::{Checkpoint, CheckpointChange};
+use platbook_protocol::checkpoint::{Checkpoint, CheckpointChange};
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, ready};
 use futures_util::{Stream, TryStreamExt, stream};
 use platbook_protocol::{ShardId, Zip};
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 
 use super::rendering::{
     PIECES_MAX, PumpError, add_dictionaries, exact, internal, unrenderable, with_dictionaries,

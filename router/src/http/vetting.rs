@@ -12,8 +12,9 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::{Policy, Sketch, sketch_of};
 use platbook_protocol::rpc::Consistency;
+use platbook_protocol::vetting::Policy;
+use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::{ListingId, Revision, ShardId};
 use tokio::time::Instant;
 
@@ -159,7 +160,10 @@ async fn stored_sketch(
     let listing = app.preparer.parser().stored_listing(&body, id).ok();
     // Nothing shows that a listing which cannot be parsed may be published.
     let hidden = Sketch { denied: Sketch::LISTING, ..Sketch::default() };
-    Ok(Some((found.revision, listing.as_ref().and_then(sketch_of).unwrap_or(hidden))))
+    Ok(Some((
+        found.revision,
+        listing.as_ref().and_then(|listing| listing.sketch).unwrap_or(hidden),
+    )))
 }
 
 fn unavailable(reason: &str) -> Failure {

@@ -17,7 +17,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use platbook_protocol::internal::{ZipEras, with_marks};
+use platbook_protocol::history::calls::ZipEras;
+use platbook_protocol::history::marks::with_marks;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -25,7 +26,7 @@ use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{ReadZipState, Scan, ZipState};
 use platbook_protocol::token::{Position, Token};
 use platbook_protocol::{ShardId, Slot, Zip, codec};
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 use tokio::time::Instant;
 
 use super::holding::holding;

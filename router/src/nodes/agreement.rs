@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use platbook_protocol::internal::agreement::{
+use platbook_protocol::agreement::calls::{
     CompareRows, ComparedRows, ComparisonCursor, DOUBTS_MAX, Difference, Doubted, RealignListings,
 };
 use platbook_protocol::{ShardId, Slot, codec};

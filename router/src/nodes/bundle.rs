@@ -10,10 +10,10 @@ use std::sync::Arc;
 use bincode::Decode;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
-use platbook_protocol::codec;
-use platbook_protocol::internal::{
+use platbook_protocol::bundle::{
     BUNDLE_CALLS_MAX, BUNDLED_CALLS, BundledCall, REPLY_HEAD_BYTES, WHOLE_BUNDLE, first_reply,
 };
+use platbook_protocol::codec;
 use platbook_server::trace::Traces;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -167,7 +167,7 @@ mod tests {
     use hyper::server::conn::http2;
     use hyper::service::service_fn;
     use hyper_util::rt::{TokioExecutor, TokioIo};
-    use platbook_protocol::internal::push_reply;
+    use platbook_protocol::bundle::push_reply;
     use platbook_protocol::map::ClusterId;
     use platbook_protocol::rpc::RpcError;
     use platbook_tls::Dialer;

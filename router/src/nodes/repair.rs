@@ -1,6 +1,6 @@
 //! Proposes repair commands to a shard's leader.
 
-use platbook_protocol::internal::command::{Outcome, Response};
+use platbook_protocol::command::{Outcome, Response};
 use platbook_protocol::repair::{ProposeRepairs, Repair};
 use platbook_protocol::{ShardId, codec};
 use tokio::time::Instant;

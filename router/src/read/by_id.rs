@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::internal::agreement::Doubted;
+use platbook_protocol::agreement::calls::Doubted;
 use platbook_protocol::level::Level;
 use platbook_protocol::read_by_id::{ListingView, ReadById, ReadStep, Reading};
 use platbook_protocol::rpc::{Consistency, RegisterView, RowView};

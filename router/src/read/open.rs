@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use platbook_protocol::ShardId;
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::internal::{ZIP_ERAS_HEADER, ZipEras};
+use platbook_protocol::history::calls::{ZIP_ERAS_HEADER, ZipEras};
 use platbook_protocol::rpc::scan::{Rescan, ResumeScan};
 use platbook_protocol::rpc::{Consistency, Scan, ScanShard, ZipState};
 use tokio::time::Instant;

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use platbook_protocol::Revision;
+use platbook_protocol::command::Condition;
 use platbook_protocol::conditional::WriteKey;
-use platbook_protocol::internal::command::Condition;
-use platbook_protocol::internal::{Policy, Sketch, Vetting};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::Prepared;
 use platbook_protocol::register::Message;
+use platbook_protocol::vetting::sketch::Sketch;
+use platbook_protocol::vetting::{Policy, Vetting};
 
 /// One message to write.
 #[derive(Clone, Debug)]

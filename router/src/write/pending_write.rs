@@ -8,14 +8,16 @@
 mod reordering;
 
 use bytes::Bytes;
+use platbook_protocol::agreement::calls::Doubted;
+use platbook_protocol::command::{Operation, Outcome, Tag};
 use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer, Verdict};
-use platbook_protocol::internal::agreement::Doubted;
-use platbook_protocol::internal::command::{Operation, Outcome, Tag};
-use platbook_protocol::internal::{DatedWrite, Dating, Purpose, Received, Vetting};
+use platbook_protocol::late::write::DatedWrite;
+use platbook_protocol::late::{Dating, Purpose, Received};
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{Admission, Decision, Label, Message};
 use platbook_protocol::rpc::RowView;
+use platbook_protocol::vetting::Vetting;
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, Zip};
 
 use super::{Delivery, Mode};

@@ -5,17 +5,19 @@ use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use platbook_protocol::forward::{ListingDigest, QueueOrder};
 use platbook_protocol::frame::{Compressor, Dictionary};
-use platbook_protocol::internal::{DictionaryName, ListingDigest, QueueOrder, Sketch, sketch_of};
+use platbook_protocol::history::calls::DictionaryName;
 use platbook_protocol::listing::{
     Clocks, Listing, ListingError, Order, Parsed, Parser, Prepared, PreparedBody, Warning,
     WarningKind, Zone,
 };
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{Message, Upsert};
+use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::{ListingId, Revision, TimeMs};
 use platbook_server::blocking::{CpuPool, WorkLost};
-use platbook_server::internal::catch_panic;
+use platbook_server::panics::catch_panic;
 
 use super::trainer::Trainer;
 use crate::config::Ordering;
@@ -399,10 +401,10 @@ impl Worker {
             WarningKind::UnknownZip | WarningKind::UnreadablePrice => true,
         });
         warnings.iter().for_each(|warning| self.rules.doubts.note(warning.kind));
-        if let Some(column) = platbook_protocol::internal::withholding_flag(&listing) {
+        if let Some(column) = listing.withholding_flag.as_deref() {
             self.rules.withheld.note(&listing.id, column, clocks.sent);
         }
-        let sketch = sketch_of(&listing);
+        let sketch = listing.sketch;
         let (mut prepared, json) = Prepared::deferred(listing, clocks);
         let uncompressed = match (compress, json) {
             (Compress::Now(compressor), json) => {

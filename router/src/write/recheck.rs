@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use platbook_protocol::internal::agreement::{Doubted, Remedy};
+use platbook_protocol::agreement::calls::{Doubted, Remedy};
 use platbook_protocol::level::Level;
 use tokio::time::Instant;
 

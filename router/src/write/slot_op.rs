@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use platbook_protocol::internal::command::{Operation, Outcome};
+use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, Slot};
 use tokio::time::Instant;

@@ -13,8 +13,8 @@ use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use platbook_protocol::agreement::calls::Difference;
 use platbook_protocol::follow::Follow;
-use platbook_protocol::internal::agreement::Difference;
 use platbook_protocol::op::OpIter;
 use platbook_protocol::ordering::ResolveOrdering;
 use platbook_protocol::rpc::{

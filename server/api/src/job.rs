@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use platbook_server::Clock;
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 use serde::Serialize;
 
 /// Tracks the most recent run of a background job. Clones share the state.

@@ -9,11 +9,7 @@ mod connector;
 mod identity;
 mod signing;
 
-/// Items that other Platbook crates need. They are not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::connector::config_loader;
-}
+pub use connector::config_loader;
 
 pub use identity::{Credentials, Error, Identity, Settings};
 pub use signing::Scope;

@@ -17,21 +17,17 @@ mod recovery;
 mod rules;
 mod scrape;
 
+pub use alarms::{alarms_file, alarms_table};
+pub use backups::Backups;
+pub use causes::merge_by_cause;
 pub use cluster::{Quorum, ShardState, check_cluster};
 pub use copies::{CopyQuery, Explained, ServiceCopy};
 pub use finding::{Check, Diagnosis, Finding, Severity, Verdict};
 pub use groups::check_groups;
+pub use identities::check_identities;
 pub use process::{Process, ScrapeError, check_process};
+pub use recovery::advise_recovery;
 pub use scrape::{READS, Scrape, WRITES};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::alarms::{alarms_file, alarms_table};
-    pub use crate::backups::Backups;
-    pub use crate::causes::merge_by_cause;
-    pub use crate::identities::check_identities;
-    pub use crate::recovery::advise_recovery;
-}
 
 /// The default limit on the lag of services, backups and groups, as in the alerting rules.
 pub const LAG_SECONDS_MAX: u64 = 900;

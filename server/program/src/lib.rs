@@ -5,10 +5,11 @@
 //! [`logging`]. Servers use [`shutdown`] to drain on a signal. Commands with heavy dependencies are
 //! separate executables, which [`sibling`] locates.
 
+pub mod allocator;
+pub mod background;
+pub mod csv;
 pub mod ending;
 pub mod flags;
-#[doc(hidden)]
-pub mod internal;
 pub mod logging;
 pub mod max_deletes;
 pub mod output;

@@ -3,13 +3,13 @@
 //! Tokio ends only the task that panicked, so a server would keep answering its probes without, for
 //! example, the task that starts its replicas. Stopping is always safe, because every program
 //! survives SIGKILL. Work whose owner reports the failure is exempt; see
-//! [`platbook_server::internal::contained`].
+//! [`platbook_server::panics::contained`].
 
 use std::panic::PanicHookInfo;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use platbook_server::internal::is_contained;
+use platbook_server::panics::is_contained;
 use tracing::error;
 
 use crate::ending;
@@ -69,7 +69,7 @@ mod tests {
     use std::sync::Mutex;
 
     use platbook_server::blocking::blocking;
-    use platbook_server::internal::{catch_panic, contained};
+    use platbook_server::panics::{catch_panic, contained};
 
     use super::*;
 

@@ -26,7 +26,7 @@ pub fn run<C: Parser>(
 }
 
 /// Like [`run`], with `words` as the command line.
-pub(crate) fn run_with<C: Parser>(
+pub fn run_with<C: Parser>(
     words: Vec<OsString>,
     scope: Scope,
     work: impl FnOnce(Invocation<C>) -> anyhow::Result<()>,

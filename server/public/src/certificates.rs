@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use platbook_tls::Certificate;
 use rustls::ServerConfig;

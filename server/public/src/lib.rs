@@ -15,10 +15,6 @@ mod port;
 mod postgres;
 mod settings;
 
-/// What the console needs. It is not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::certificates::Certificates;
-    pub use crate::port::PublicPort;
-    pub use crate::settings::PublicArgs;
-}
+pub use certificates::Certificates;
+pub use port::PublicPort;
+pub use settings::PublicArgs;

@@ -12,13 +12,9 @@ mod photos;
 mod transport;
 mod upload;
 
+pub use forgotten::{Erasure, ErasureError, Forgotten, check_backup};
 pub use location::{Location, LocationError};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::forgotten::{Erasure, ErasureError, Forgotten, check_backup};
-    pub use crate::mount::Mount;
-    pub use crate::outage::is_outage;
-    pub use crate::photos::{image_type, photo_directory};
-    pub use crate::upload::upload;
-}
+pub use mount::Mount;
+pub use outage::is_outage;
+pub use photos::{image_type, photo_directory};
+pub use upload::upload;

@@ -29,7 +29,7 @@ use axum::routing::{delete, get, post, put};
 use http::Method;
 use http::request::Parts;
 use platbook_api::{ApiError, Reader};
-use platbook_criteria::internal::{Values, with_filters};
+use platbook_criteria::catalog::{Values, with_filters};
 use platbook_protocol::problem::Code;
 use platbook_server::{Administrative, DrainedBody, Permission, RequiredAccess};
 use serde::de::DeserializeOwned;

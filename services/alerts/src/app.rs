@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_client::Client;
-use platbook_runtime::internal::Restorable;
-use platbook_runtime::{Assignment, Monitor};
+use platbook_runtime::{Assignment, Monitor, Restorable};
 use platbook_server::Clock;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::{Counter, Gauge};
 use tokio::sync::{Semaphore, watch};
 

@@ -6,7 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{Method, StatusCode, header};
-use platbook_criteria::internal::{Activity, Inputs};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_criteria::strategy::inputs::Inputs;
 use platbook_http::Limits;
 use platbook_runtime::Remote;
 use platbook_server::Clock;

@@ -38,7 +38,4 @@ mod strategy;
 mod stream;
 mod users;
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::program::main;
-}
+pub use program::main;

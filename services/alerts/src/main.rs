@@ -1,5 +1,5 @@
 //! The `platbook-alerts` executable, which `platbook alerts` runs.
 
 fn main() {
-    platbook_alerts::internal::main();
+    platbook_alerts::main();
 }

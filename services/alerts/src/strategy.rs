@@ -3,7 +3,10 @@
 //! The comps service supplies a home's inputs, which are the same for all users, so one valuation
 //! serves every search.
 
-use platbook_criteria::internal::{CostDoubt, Figures, Fit, Inputs, Outcome, RentSource, Term};
+use platbook_criteria::strategy::Fit;
+use platbook_criteria::strategy::inputs::Inputs;
+use platbook_criteria::strategy::outcome::{CostDoubt, Figures, Outcome, RentSource};
+use platbook_criteria::strategy::terms::Term;
 use platbook_listing::{Price, PriceKind};
 
 use crate::app::App;

@@ -14,9 +14,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use platbook_protocol::TimeMs;
-use platbook_runtime::Monitor;
-use platbook_runtime::internal::{Restorable, check_pause};
 use platbook_runtime::listen::ServiceStatus;
+use platbook_runtime::{Monitor, Restorable, check_pause};
 use platbook_server::metrics::Page;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};

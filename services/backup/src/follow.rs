@@ -11,12 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use platbook_client::ClientFlags;
 use platbook_protocol::TimeMs;
-use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
-use platbook_runtime::{ClusterIdentity, Flow, Gap, Monitor};
+use platbook_runtime::{ClusterIdentity, Flow, Gap, Monitor, outlast};
 use platbook_server::Clock;
-use platbook_storage::Location;
-use platbook_storage::internal::is_outage;
+use platbook_storage::{Location, is_outage};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

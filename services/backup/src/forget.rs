@@ -4,8 +4,7 @@ use anyhow::Context;
 use platbook_program::output;
 use platbook_protocol::ListingId;
 use platbook_server::Clock;
-use platbook_storage::Location;
-use platbook_storage::internal::{Erasure, check_backup};
+use platbook_storage::{Erasure, Location, check_backup};
 use serde_json::json;
 
 use crate::archive::Archive;

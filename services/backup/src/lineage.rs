@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::bail;
 use platbook_client::changes::Filter;
 use platbook_client::{Client, Error, Token};
-use platbook_protocol::internal::{marks_of, with_marks};
+use platbook_protocol::history::marks::{marks_of, with_marks};
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Position;
 use platbook_runtime::{ClusterIdentity, Gap, SinkError, decode_token, retry};

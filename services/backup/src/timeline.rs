@@ -5,7 +5,7 @@
 //! the clock was ahead in between and has been corrected. Otherwise it is now behind.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::{CORRECTION_MS, FUTURE_MS, is_correction};
+use platbook_protocol::correction::{CORRECTION_MS, FUTURE_MS, is_correction};
 
 use crate::name::{Kind, Name};
 

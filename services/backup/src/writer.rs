@@ -12,7 +12,7 @@ use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use platbook_client::{Client, Event, Seq, ShardId, Token};
 use platbook_protocol::backup::OrderingCursor;
-use platbook_protocol::internal::{FUTURE_MS, follow_time, is_correction};
+use platbook_protocol::correction::{FUTURE_MS, follow_time, is_correction};
 use platbook_protocol::{TimeMs, token};
 use platbook_runtime::{
     ClusterIdentity, Ended, Flow, Gap, GapPolicy, Monitor, Progress, Sink, SinkError,

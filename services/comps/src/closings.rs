@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use platbook_valuation::BlockId;
-use platbook_valuation::internal::Contest;
+use platbook_valuation::pricing::bidding::Contest;
 
 use crate::row::Row;
 use crate::valuation::{LikelyClose, round};

@@ -2,7 +2,7 @@
 //! from the changes that the service has seen. Both are lower bounds.
 
 use bincode::{Decode, Encode};
-use platbook_criteria::internal::Activity;
+use platbook_criteria::strategy::activity::Activity;
 use platbook_listing::{Listing, Status};
 
 /// The encoding is stored.
@@ -59,7 +59,7 @@ impl History {
     }
 
     pub(crate) fn read(listing: &Listing<'_>) -> History {
-        let own = platbook_listing::internal::History::of(listing);
+        let own = platbook_listing::history::History::of(listing);
         let recorded = Counts { cuts: own.cuts, has_returned: own.has_returned };
         History::new(recorded, recorded)
     }
@@ -80,7 +80,7 @@ impl History {
                     Status::Hold | Status::Withdrawn | Status::Canceled | Status::Expired
                 )
         });
-        let was_absent = status == Some(platbook_listing::internal::OFF_THE_MARKET);
+        let was_absent = status == Some(platbook_listing::OFF_THE_MARKET);
         let has_returned = self.known().has_returned || had_left || was_absent;
         History::new(Counts { cuts: self.cuts, has_returned }, self.recorded())
     }

@@ -33,8 +33,8 @@ mod value;
 mod verify;
 
 use clap::{Parser, Subcommand};
-use platbook_comps_api::internal as valuation;
-use platbook_program::internal::allocator::share_heaps;
+use platbook_comps_api as valuation;
+use platbook_program::allocator::share_heaps;
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};

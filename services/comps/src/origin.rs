@@ -1,7 +1,7 @@
 //! The sources and the office of an offer, as the filters `source` and `office` compare them.
 
 use bincode::{Decode, Encode};
-use platbook_criteria::internal::{Background, origin};
+use platbook_criteria::background::{Background, origin};
 use platbook_listing::Listing;
 use platbook_valuation::Identity;
 

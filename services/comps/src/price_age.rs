@@ -1,7 +1,7 @@
 //! Dates an asking price, from the provider's dates and from the changes that the service has seen.
 
 use bincode::{Decode, Encode};
-use platbook_listing::internal::History;
+use platbook_listing::history::History;
 use platbook_listing::{Date, Field, Listing};
 use platbook_protocol::TimeMs;
 

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use platbook_criteria::internal::Activity;
+use platbook_criteria::strategy::activity::Activity;
 use platbook_listing::HomeIdentity;
 use platbook_protocol::Zip;
 use platbook_valuation::BlockId;

@@ -5,14 +5,16 @@ use std::ops::RangeInclusive;
 use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
-use platbook_criteria::internal::Activity;
-use platbook_listing::internal::{is_absent, is_slip};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_listing::price::is_slip;
 use platbook_listing::sales::PRICE_MIN;
-use platbook_listing::{Date, Field, HomeIdentity, Listing, Status, TimeOnMarket, Visibility};
-use platbook_protocol::internal::is_correction;
+use platbook_listing::{
+    Date, Field, HomeIdentity, Listing, Status, TimeOnMarket, Visibility, is_absent,
+};
+use platbook_protocol::correction::is_correction;
 use platbook_protocol::{Revision, TimeMs, Zip};
 use platbook_runtime::verify::Version;
-use platbook_valuation::internal::Words;
+use platbook_valuation::remarks::vocabulary::Words;
 use platbook_valuation::{
     Abstention, BlockId, Caveat, Caveats, Facts, Home, Identity, MarketId, Sale, can_be_bought,
 };

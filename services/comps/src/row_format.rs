@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use platbook_protocol::{Zip, codec};
-use platbook_valuation::internal::Words;
+use platbook_valuation::remarks::vocabulary::Words;
 use platbook_valuation::{Caveat, Details, Sale};
 
 use crate::costs::Costs;

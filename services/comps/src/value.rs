@@ -1,8 +1,9 @@
 //! The market value of a home, which offers, profits and emails use instead of its estimate.
 
-use platbook_criteria::internal::Worth;
+use platbook_criteria::strategy::inputs::Worth;
 use platbook_listing::sales::PRICE_MIN;
-use platbook_valuation::internal::{Pricing, Value};
+use platbook_valuation::blend::Value;
+use platbook_valuation::pricing::Pricing;
 use platbook_valuation::{Caveat, Home};
 
 use crate::closings::Ratios;

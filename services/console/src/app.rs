@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use platbook_client::Client;
 use platbook_listing::Date;
-use platbook_public::internal::Certificates;
+use platbook_public::Certificates;
 use platbook_server::Clock;
 use tokio::sync::Semaphore;
 

@@ -1,7 +1,7 @@
 //! Cards: the public projection of a listing, with the derived figures that pages display.
 
 use platbook_criteria::Measure;
-use platbook_listing::internal::History;
+use platbook_listing::history::History;
 use platbook_listing::{Date, Listing, Price};
 use platbook_protocol::TimeMs;
 use serde::Serialize;

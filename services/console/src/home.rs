@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use platbook_api::{Reader, params};
-use platbook_criteria::internal::Terms;
+use platbook_criteria::strategy::terms::Terms;
 use platbook_criteria::{bad, value};
 use platbook_http::encode;
 use platbook_protocol::Zip;

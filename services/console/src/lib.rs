@@ -55,8 +55,4 @@ mod updated;
 mod valuations;
 mod warehouse;
 
-/// What the executable needs. It is not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::program::main;
-}
+pub use program::main;

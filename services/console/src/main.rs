@@ -1,5 +1,5 @@
 //! The `platbook-console` binary, which `platbook console` runs.
 
 fn main() {
-    platbook_console::internal::main();
+    platbook_console::main();
 }

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use http::header;
 use object_store::{ObjectStore, ObjectStoreExt};
 use platbook_api::{ApiError, Reader};
-use platbook_listing::internal::COPIED_PHOTOS;
+use platbook_listing::media::COPIED_PHOTOS;
 use platbook_protocol::problem::Code;
-use platbook_storage::Location;
-use platbook_storage::internal::{image_type, photo_directory};
+use platbook_storage::{Location, image_type, photo_directory};
 use tokio::sync::OnceCell;
 
 use crate::app::App;

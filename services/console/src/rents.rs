@@ -3,7 +3,7 @@
 //! It is stored in the roster, from which the alerts service reads it too. Links and saved searches
 //! therefore hold no copy, and follow its changes.
 
-use platbook_criteria::internal::Terms;
+use platbook_criteria::strategy::terms::Terms;
 
 use crate::reply::ApiResult;
 

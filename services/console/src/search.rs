@@ -11,7 +11,7 @@ use axum::extract::State;
 use http::Uri;
 use platbook_api::{Reader, params};
 use platbook_criteria::bad;
-use platbook_criteria::internal::lists;
+use platbook_criteria::catalog::lists;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::Caller;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use platbook_client::ClientFlags;
 use platbook_http::{Endpoint, SecretUrl};
-use platbook_public::internal::PublicArgs;
+use platbook_public::PublicArgs;
 use platbook_runtime::Monitor;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
 use platbook_server::metrics::Page;

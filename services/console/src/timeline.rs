@@ -1,7 +1,7 @@
 //! Derives a listing's market events from its versions, dated by the provider's own fields.
 
-use platbook_listing::internal::{History, OFF_THE_MARKET, is_absent};
-use platbook_listing::{Date, Field, Listing, Price, PriceKind, Status};
+use platbook_listing::history::History;
+use platbook_listing::{Date, Field, Listing, OFF_THE_MARKET, Price, PriceKind, Status, is_absent};
 use serde::Serialize;
 
 use crate::card::ShownPrice;

@@ -9,12 +9,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
 use platbook_api::{ApiError, Reader};
-use platbook_comps_api::internal::{
+use platbook_comps_api::{
     AfterRepair, BriefPage, Details, Grid, GridRow, MarketValue, Offer, OfferPage, OpportunityPage,
     Others, Rent, Valuation,
 };
 use platbook_criteria::bad;
-use platbook_criteria::internal::{Activity, Outcome};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_criteria::strategy::outcome::Outcome;
 use platbook_http::encode;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;

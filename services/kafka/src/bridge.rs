@@ -13,7 +13,7 @@ use platbook_client::changes::ChangeOp;
 use platbook_client::group::{AckGuard, Batch, Handler};
 use platbook_client::{Change, Event, Revision, Seq, ShardId, Token};
 use platbook_runtime::{Backoff, Gap, Monitor, decode_token};
-use platbook_server::internal::contained;
+use platbook_server::panics::contained;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

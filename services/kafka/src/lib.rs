@@ -25,8 +25,4 @@ mod tail;
 mod topic;
 pub mod verify;
 
-/// What the executable needs. It is not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::program::main;
-}
+pub use program::main;

@@ -1,5 +1,5 @@
 //! The program `platbook-kafka`, which `platbook kafka` runs.
 
 fn main() {
-    platbook_kafka::internal::main();
+    platbook_kafka::main();
 }

@@ -10,13 +10,14 @@ use anyhow::anyhow;
 use futures_util::FutureExt;
 use platbook_client::changes::{ChangeOp, Filter, Start};
 use platbook_client::{Changes, Client, Error, Event, TimeMs, Token};
-use platbook_protocol::internal::follow_time;
+use platbook_protocol::correction::follow_time;
 use platbook_protocol::problem::Code;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::restore;
-use crate::{Backoff, Flow, Gap, GapPolicy, Monitor, Progress, Sink, SinkError, StreamOptions};
+use crate::{
+    Backoff, Flow, Gap, GapPolicy, Monitor, Progress, Sink, SinkError, StreamOptions, restore,
+};
 
 const BATCH_EVENTS: usize = 1_000;
 const BATCH_BYTES: usize = 8 << 20;

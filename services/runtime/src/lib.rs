@@ -31,13 +31,9 @@ mod roster;
 mod sink;
 pub mod verify;
 
-/// Items that other Platbook crates need. They are not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::backoff::outlast;
-    pub use crate::monitor::record_partitions;
-    pub use crate::restorable::{Restorable, check_pause};
-}
+pub use backoff::outlast;
+pub use monitor::record_partitions;
+pub use restorable::{Restorable, check_pause};
 
 pub use backoff::{Backoff, retry};
 pub use cluster::{ClusterIdentity, decode_token};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use platbook_protocol::TimeMs;
 use platbook_server::Clock;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 
 use crate::Gap;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use platbook_protocol::TimeMs;
-use platbook_server::internal::LastError;
+use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 
 /// The number of names that S3 returns for one request.

@@ -14,7 +14,7 @@ use platbook_api::job::{Job, Run};
 use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_client::Client;
-use platbook_criteria::internal::{Values, lists, with_filters};
+use platbook_criteria::catalog::{Values, lists, with_filters};
 use platbook_criteria::place::Area;
 use platbook_criteria::{bad, value};
 use platbook_protocol::problem::Code;
@@ -31,14 +31,13 @@ use crate::catalog::Catalog;
 use crate::clusters::Cluster;
 use crate::engine::Index;
 use crate::error::EngineError;
-use crate::fetch;
 use crate::fresh::wait_until_current;
 use crate::page::Page;
 use crate::planner::Planner;
 use crate::request::SearchRequest;
 use crate::serving::{Role, Serving};
 use crate::suggestion::Suggestion;
-use crate::verify;
+use crate::{fetch, verify};
 
 /// Maximum time that a request waits for `min_at`.
 const WAIT: Duration = Duration::from_secs(2);

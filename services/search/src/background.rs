@@ -7,8 +7,9 @@
 use std::ops::RangeInclusive;
 
 use platbook_client::TimeMs;
-use platbook_criteria::internal::{Background, DAYS_MAX};
-use platbook_listing::internal::{History, origin_key};
+use platbook_criteria::background::{Background, DAYS_MAX};
+use platbook_listing::history::History;
+use platbook_listing::provenance::origin_key;
 use platbook_listing::{Date, Field, Listing, TimeOnMarket};
 
 use crate::closing;

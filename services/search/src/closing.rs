@@ -8,7 +8,7 @@ use platbook_listing::Date;
 use crate::condition::{Condition, Tag};
 
 /// Limits the number of years in a condition.
-pub(crate) const DAYS_MAX: u64 = platbook_criteria::internal::DAYS_MAX as u64;
+pub(crate) const DAYS_MAX: u64 = platbook_criteria::background::DAYS_MAX as u64;
 
 /// Returns the year, the month and the day of a date.
 pub(crate) fn periods(date: Date) -> [String; 3] {

@@ -7,7 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use platbook_server::internal::durable;
+use platbook_server::durable;
 
 use crate::inventory::{Candidate, Generation, Inventory};
 

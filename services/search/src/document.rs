@@ -1,7 +1,7 @@
 //! Converts changes to versioned operations on an index.
 
 use platbook_client::changes::{Change, ChangeOp, FilterTransition};
-use platbook_listing::internal::read_with_sources;
+use platbook_listing::provenance::read_with_sources;
 use platbook_protocol::Revision;
 
 use crate::background::Arrival;

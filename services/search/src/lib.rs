@@ -31,12 +31,10 @@ mod fresh;
 mod highlight;
 mod hits;
 mod index;
-#[doc(hidden)]
-pub mod internal;
 mod inventory;
 mod page;
 mod planner;
-mod program;
+pub mod program;
 mod progress;
 mod query;
 pub mod rebuild;

@@ -1,5 +1,5 @@
 //! The `platbook-search` executable, which `platbook search` runs.
 
 fn main() {
-    platbook_search::internal::main();
+    platbook_search::program::main();
 }

@@ -49,7 +49,7 @@ enum Action {
 pub fn main() {
     let words: Vec<OsString> = std::env::args_os().collect();
     let scope = Scope { command: "search", ..Scope::default() };
-    platbook_program::internal::run_with(with_find(words), scope, dispatch, |_| EXIT_FAILURE);
+    platbook_program::run::run_with(with_find(words), scope, dispatch, |_| EXIT_FAILURE);
 }
 
 /// Inserts `find` before a search text, which may follow the options of `find`.

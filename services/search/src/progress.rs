@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use platbook_protocol::internal::CORRECTION_MS;
+use platbook_protocol::correction::CORRECTION_MS;
 use platbook_server::Clock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

@@ -1,7 +1,7 @@
 //! Parses and validates the parameters of a search.
 
 use platbook_api::ApiError;
-use platbook_criteria::internal::Background;
+use platbook_criteria::background::Background;
 use platbook_criteria::{Filter, Measure, NumericField, bad, value};
 use platbook_protocol::problem::Code;
 
@@ -189,7 +189,7 @@ mod tests {
 
     fn parse(query: &str) -> Result<SearchRequest, Code> {
         let uri = format!("/v1/search?{query}").parse().expect("a URI");
-        let pairs = params::query(&uri, &platbook_criteria::internal::lists())
+        let pairs = params::query(&uri, &platbook_criteria::catalog::lists())
             .map_err(|error| error.code())?;
         SearchRequest::parse(pairs).map_err(|error| error.code())
     }

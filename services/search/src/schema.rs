@@ -276,7 +276,7 @@ mod tests {
             "DaysOnMarket":3,"@platbook.history":{"cuts":2,"returns":1},"#;
         let body = listing.replacen('{', provenance, 1);
         let (listing, sources) =
-            platbook_listing::internal::read_with_sources("a", body.as_bytes());
+            platbook_listing::provenance::read_with_sources("a", body.as_bytes());
         let content = Content::new(listing, &Arrival { sources, stored_at: None });
         let document = Document { id: "a".into(), version: 3, zip: "98103".into(), content };
         let (schema, _) = Fields::schema();

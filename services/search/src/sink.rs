@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use platbook_client::{Event, Token};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::follow_time;
+use platbook_protocol::correction::follow_time;
 use platbook_runtime::{Flow, Gap, GapPolicy, Progress, Sink, SinkError};
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;

@@ -20,9 +20,9 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExecBuilder;
 use futures_util::{StreamExt, stream};
 use object_store::ObjectStoreExt;
-use platbook_warehouse::history;
-use platbook_warehouse::internal::by_zip::{self, Copies};
+use platbook_warehouse::by_zip::Copies;
 use platbook_warehouse::table::Table;
+use platbook_warehouse::{by_zip, history};
 
 use crate::files::{partitioned, read_files};
 use crate::prune::DataFile;

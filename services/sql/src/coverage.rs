@@ -16,7 +16,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use platbook_protocol::TimeMs;
-use platbook_warehouse::internal::Gap;
+use platbook_warehouse::gaps::Gap;
 use platbook_warehouse::month::Month;
 
 use crate::files::Files;

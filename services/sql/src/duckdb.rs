@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use platbook_protocol::listing::parse_time;
 use platbook_storage::Location;
 use platbook_warehouse::changes;
-use platbook_warehouse::internal::CORRECTIONS_TABLE;
+use platbook_warehouse::corrections::CORRECTIONS_TABLE;
 
 use crate::engine::TABLES;
 use crate::listings_at::Selection;

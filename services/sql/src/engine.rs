@@ -19,13 +19,12 @@ use platbook_delta::scope::Scope;
 use platbook_server::Clock;
 use platbook_storage::Location;
 use platbook_warehouse::column::Column;
+use platbook_warehouse::corrections::{CORRECTIONS_TABLE, correction_columns, published};
 use platbook_warehouse::error::WarehouseError;
-use platbook_warehouse::internal::{
-    CORRECTIONS_TABLE, WholeMonths, by_zip, correction_columns, published,
-};
 use platbook_warehouse::lookup::{Freshness, STATE_TABLE, index_scope};
 use platbook_warehouse::table::{Table, optional};
-use platbook_warehouse::{changes, history, market};
+use platbook_warehouse::whole_months::WholeMonths;
+use platbook_warehouse::{by_zip, changes, history, market};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
@@ -158,7 +157,7 @@ impl Engine {
         let mut context = planner::context(config, self.runtime.clone());
         json::register(&mut context)?;
         let header = self.header().await?;
-        let missed = platbook_warehouse::internal::gaps(&header);
+        let missed = platbook_warehouse::gaps::gaps(&header);
         context.register_table(gaps::TABLE, Arc::new(gaps::table(&missed)?))?;
         let corrections =
             if query.mentions(gaps::PROGRESS_TABLE) { self.published.pin().await? } else { None };

@@ -20,7 +20,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::union::UnionExec;
 use platbook_delta::action::Add;
 use platbook_warehouse::column::Column;
-use platbook_warehouse::internal::files_within;
+use platbook_warehouse::lookup::files_within;
 use platbook_warehouse::table::Table;
 
 use crate::copies::Request;

@@ -9,7 +9,9 @@ use datafusion::datasource::MemTable;
 use datafusion::error::Result;
 use platbook_protocol::TimeMs;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::internal::{Gap, Missed, complete_until, imports_assumed_until};
+use platbook_warehouse::corrections::complete_until;
+use platbook_warehouse::cutover::imports_assumed_until;
+use platbook_warehouse::gaps::{Gap, Missed};
 use platbook_warehouse::table::Table;
 
 pub(crate) const TABLE: &str = "warehouse_gaps";

@@ -19,8 +19,9 @@ use futures_util::FutureExt;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::internal::{CORRECTIONS_TABLE, WholeMonths};
+use platbook_warehouse::corrections::CORRECTIONS_TABLE;
 use platbook_warehouse::month::Month;
+use platbook_warehouse::whole_months::WholeMonths;
 use platbook_warehouse::{changes, history};
 
 use crate::coverage::{Reach, with_reach};

@@ -13,7 +13,7 @@ use datafusion::arrow::json::WriterBuilder;
 use datafusion::arrow::json::writer::LineDelimited;
 use futures_util::TryStreamExt;
 use platbook_protocol::TimeMs;
-use platbook_warehouse::internal::gaps;
+use platbook_warehouse::gaps::gaps;
 use platbook_warehouse::lookup::{Locator, Versions};
 use platbook_warehouse::month::Month;
 use serde_json::json;

@@ -4,8 +4,7 @@
 //! cuts of its listings. The warehouse's private index knows which ZIPs those listings have left.
 
 use datafusion::arrow::array::AsArray;
-use platbook_warehouse::internal::earlier_zips;
-use platbook_warehouse::lookup::Locator;
+use platbook_warehouse::lookup::{Locator, earlier_zips};
 
 use crate::engine::Engine;
 use crate::query::Query;

@@ -9,7 +9,7 @@ use platbook_client::changes::{Change, ChangeOp, ListingSummary};
 use platbook_delta::action::Add;
 use platbook_listing::Status;
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::Origin;
+use platbook_protocol::late::Origin;
 use platbook_protocol::listing::parse_time;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -83,7 +83,7 @@ pub enum WarehouseError {
     /// The records of forgotten listings could not be read.
     #[error(transparent)]
     #[doc(hidden)]
-    Forgotten(#[from] platbook_storage::internal::ErasureError),
+    Forgotten(#[from] platbook_storage::ErasureError),
     /// A background task panicked or was cancelled.
     #[error("a background task failed: {0}")]
     Stopped(#[from] tokio::task::JoinError),

@@ -13,12 +13,12 @@ use platbook_client::group::Group;
 use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::backup::RestoreState;
-use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
-use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
+use platbook_runtime::{
+    ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group, outlast,
+};
 use platbook_server::Clock;
-use platbook_storage::Location;
-use platbook_storage::internal::is_outage;
+use platbook_storage::{Location, is_outage};
 use tokio_util::sync::CancellationToken;
 
 use crate::calendar::ZoneArgs;

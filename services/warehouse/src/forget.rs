@@ -10,11 +10,10 @@ use anyhow::Context;
 use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
 use platbook_program::output;
-use platbook_protocol::internal::Received;
+use platbook_protocol::late::Received;
 use platbook_protocol::{Slot, SlotRange};
 use platbook_server::Clock;
-use platbook_storage::Location;
-use platbook_storage::internal::{Erasure, Forgotten, check_backup};
+use platbook_storage::{Erasure, Forgotten, Location, check_backup};
 use serde::Serialize;
 
 use crate::changes::{self, Op, Reason, Row, columns, digest};

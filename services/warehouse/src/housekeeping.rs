@@ -15,7 +15,7 @@ use crate::ranges::{Layout, Part};
 use crate::source::Source;
 use crate::table::{Table, optional};
 use crate::vacuum::{delete_unused, storage_time};
-use crate::{audit, by_zip, changes, cutover, history, internal, late, market, ranges};
+use crate::{audit, by_zip, changes, corrections, cutover, history, late, market, ranges};
 
 pub(crate) const TABLES: [&str; 9] = [
     changes::TABLE,
@@ -23,7 +23,7 @@ pub(crate) const TABLES: [&str; 9] = [
     market::TABLE,
     market::ALL_MARKETS_TABLE,
     market::EVENTS_TABLE,
-    internal::CORRECTIONS_TABLE,
+    corrections::CORRECTIONS_TABLE,
     STATE_TABLE,
     late::TABLE,
     by_zip::TABLE,

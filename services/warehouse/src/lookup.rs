@@ -38,7 +38,7 @@ pub fn files_of_zips<'a>(table: &'a Table, zips: &[String]) -> Vec<(Option<Month
 
 /// Like [`files_of_zips`], but also passes over the months that are not wanted, if it can tell them
 /// from the names of their files.
-pub(crate) fn files_within<'a>(
+pub fn files_within<'a>(
     table: &'a Table,
     zips: &[String],
     is_wanted: impl Fn(&str) -> bool,
@@ -220,4 +220,37 @@ async fn read(
     zips: Option<&ZipRange>,
 ) -> Result<Vec<RecordBatch>, WarehouseError> {
     scan::rows_as(state, file, Role::Index.schema(), zips, scan::ROWS).await?.try_collect().await
+}
+
+/// Returns the ZIPs from which any of the listings has moved, or `None` if a range has no index
+/// yet. `state` is the state table with at least the files of its index.
+pub async fn earlier_zips(
+    locator: &Locator,
+    state: &Table,
+    ids: &[String],
+) -> Result<Option<BTreeSet<String>>, WarehouseError> {
+    if !has_index(state) {
+        return Ok(None);
+    }
+    locator.earlier_zips(state, ids).await.map(Some)
+}
+
+/// Returns every ZIP in which the derived tables can have rows of a listing, or `None` if a part of
+/// the index is missing. `state` is the state table with at least the files of its index.
+pub async fn zips_of_listing(
+    state: &Table,
+    id: &str,
+) -> Result<Option<BTreeSet<String>>, WarehouseError> {
+    if !has_index(state) {
+        return Ok(None);
+    }
+    match zips_in_index(state, id).await {
+        Err(error) if error.is_data_loss() => Ok(None),
+        zips => zips.map(Some),
+    }
+}
+
+fn has_index(state: &Table) -> bool {
+    let has_index = |range| Watermark::of(state, range).is_some_and(|found| found.has_index);
+    Watermark::ranges(state).into_iter().all(has_index)
 }

@@ -1,5 +1,5 @@
 //! The `platbook-warehouse` program, which implements `platbook warehouse`.
 
 fn main() {
-    platbook_warehouse::internal::main();
+    platbook_warehouse::program::main();
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use platbook_program::internal::background;
+use platbook_program::background;
 use platbook_protocol::SlotRange;
 use platbook_runtime::{Gap, Monitor};
 use tokio::sync::watch;

@@ -9,10 +9,10 @@ use platbook_delta::scope::Scope;
 
 use crate::changes::{self, CHANGED_AT};
 use crate::column::{Column, Kind};
+use crate::corrections::CORRECTIONS_TABLE;
 use crate::error::WarehouseError;
 use crate::file::Statistics;
 use crate::history::{VALID_FROM, VALID_TO};
-use crate::internal::CORRECTIONS_TABLE;
 use crate::table::{Committed, Table, optional};
 use crate::{history, market, scan};
 

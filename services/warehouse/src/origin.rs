@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use platbook_protocol::internal::Origin;
+use platbook_protocol::late::Origin;
 use platbook_protocol::{TimeMs, codec};
 
 /// The first byte of an encoded origin.

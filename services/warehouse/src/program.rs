@@ -4,13 +4,12 @@
 //! much of the library again.
 
 use clap::{Parser, Subcommand};
-use platbook_program::internal::allocator::share_heaps;
+use platbook_program::allocator::share_heaps;
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_USAGE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::{interruptible, serve};
-use platbook_storage::LocationError;
-use platbook_storage::internal::is_outage;
+use platbook_storage::{LocationError, is_outage};
 
 use crate::follow::{self, FollowArgs};
 use crate::forget::{self, ForgetArgs};

@@ -16,7 +16,7 @@ use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
 use crate::table::{Table, optional};
-use crate::{audit, changes, cutover, history, internal, market, retention};
+use crate::{audit, changes, corrections, cutover, history, market, retention};
 use platbook_delta::scope::Scope;
 use platbook_storage::Location;
 
@@ -110,8 +110,9 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
     let files = || Scope::files(|_| true);
     let table = Table::open_scope(location.open()?, changes::TABLE, clock.clone(), files()).await?;
     let state = optional(table.sibling(STATE_TABLE, Scope::header()).await)?;
-    let corrections = optional(table.sibling(internal::CORRECTIONS_TABLE, Scope::header()).await)?;
-    let Freshness { as_of, is_current } = internal::published(&table, corrections.as_ref())
+    let corrections =
+        optional(table.sibling(corrections::CORRECTIONS_TABLE, Scope::header()).await)?;
+    let Freshness { as_of, is_current } = corrections::published(&table, corrections.as_ref())
         .unwrap_or_else(|| Freshness::of(&table, state.as_ref()));
     let mut derived = Vec::new();
     for name in [history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE] {
@@ -140,7 +141,10 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
         derived,
         derived_is_current: is_current,
         derived_retention_hours: retention::of(&table, history::TABLE).as_secs() / 3_600,
-        complete_until: corrections.as_ref().and_then(internal::complete_until).map(|time| time.0),
+        complete_until: corrections
+            .as_ref()
+            .and_then(corrections::complete_until)
+            .map(|time| time.0),
         imports_assumed_until: cutover::imports_assumed_until(snapshot).map(|time| time.0),
         unfinished_imports: crate::import::archive::unfinished(&table).await?,
     })

@@ -13,9 +13,9 @@ use futures_util::TryStreamExt;
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use platbook_delta::error::LogError;
-use platbook_delta::internal::files_by_size;
+use platbook_delta::scope::Scope;
 use platbook_protocol::TimeMs;
-use platbook_runtime::internal::{Restorable, check_pause};
+use platbook_runtime::{Restorable, check_pause};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -131,7 +131,7 @@ async fn open_complete(changes: &Table, name: &'static str) -> Result<(Table, us
     let listed = listed.map_ok(|file| hash(file.location.as_ref(), file.size));
     let listed: HashSet<u64> = listed.try_collect().await.map_err(classify)?;
     let count = listed.len();
-    let unlisted = files_by_size(move |path, size| {
+    let unlisted = Scope::files_by_size(move |path, size| {
         !listed.contains(&hash(&format!("{name}/{path}"), size.cast_unsigned()))
     });
     let table = changes.sibling(name, unlisted).await.map_err(classify)?;

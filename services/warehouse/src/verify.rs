@@ -14,8 +14,7 @@ use platbook_runtime::verify::{
     scan_store,
 };
 use platbook_server::Clock;
-use platbook_storage::Location;
-use platbook_storage::internal::Forgotten;
+use platbook_storage::{Forgotten, Location};
 use serde_json::json;
 use tokio::time::Instant;
 

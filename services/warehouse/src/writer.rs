@@ -16,7 +16,7 @@ use platbook_delta::action::{Action, Add};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::TimeMs;
 use platbook_runtime::{Gap, Monitor};
-use platbook_storage::internal::Forgotten;
+use platbook_storage::Forgotten;
 use tokio_util::sync::CancellationToken;
 
 use crate::changes::{Reason, Row};

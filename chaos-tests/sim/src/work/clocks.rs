@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use platbook_chaos_tests::internal::{Stamped, is_present};
+use platbook_chaos_tests::ordering::corrections::{Stamped, is_present};
 use tokio::time::sleep;
 
 use super::Phase;

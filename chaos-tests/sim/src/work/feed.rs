@@ -9,8 +9,8 @@ use http::Method;
 use platbook_chaos_tests::operator::oracle::{self, Expected};
 use platbook_chaos_tests::operator::{Chance, timestamp};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::{
-    FORWARD_PATH, Forwarded, ListingDigest, QueueOrder, encode_forwarded, fingerprint,
+use platbook_protocol::forward::{
+    FORWARD_PATH, Forwarded, ListingDigest, QueueOrder, encode_forwarded,
 };
 use platbook_protocol::listing::{Parsed, Parser};
 use serde_json::json;
@@ -225,7 +225,7 @@ async fn forward(feed: &Feed, http: &mut Http, rng: &mut Chance, batch: &[usize]
         _ => Forwarded::Body(*order, body.as_bytes()),
     });
     let forms: Vec<Forwarded<'_>> = forms.collect();
-    let body = encode_forwarded(fingerprint(&parser), forms.clone(), 0);
+    let body = encode_forwarded(parser.fingerprint(), forms.clone(), 0);
     let done = post(feed, http, FORWARD_PATH, body, batch).await;
     for (number, form) in batch.iter().zip(forms) {
         if done.contains(number) && matches!(form, Forwarded::Digest(..)) {

@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use platbook_chaos_tests::changes::check::StreamCheck;
 use platbook_chaos_tests::changes::consume::SseParser;
 use platbook_chaos_tests::changes::journal::Entry;
-use platbook_chaos_tests::internal::resolved_time;
+use platbook_chaos_tests::ordering::corrections::resolved_time;
 use tokio::time::{sleep, timeout};
 
 use super::Phase;

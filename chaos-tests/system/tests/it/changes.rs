@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::installation::{ZIPS, cluster, command, listing};
 use futures_util::StreamExt;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http};
 use platbook_client::Client;
 use platbook_client::changes::Event;

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use crate::installation::{ZIPS, cluster, listing};
 use crate::python;
 use platbook_chaos_tests::beside::package_file;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::Value;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::{now_ms, timestamp};
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 /// Three nodes, a router, a feed and an ingester.

@@ -11,7 +11,7 @@ use platbook_ingest::Ingester;
 use platbook_ingest::config::{IngestConfig, QueueConfig};
 use platbook_protocol::Revision;
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord, SavedRegister};
-use platbook_protocol::internal::{FORWARD_PATH, Forwarded, decode_forwarded};
+use platbook_protocol::forward::{FORWARD_PATH, Forwarded, decode_forwarded};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

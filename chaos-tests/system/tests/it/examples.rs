@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::installation::{ZIPS, cluster, listing};
 use platbook_chaos_tests::Cluster;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_client::Client;
 use serde_json::Value;
 use tokio::io::AsyncBufReadExt;

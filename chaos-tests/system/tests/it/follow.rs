@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::installation::{ZIPS, client, cluster, linked_cluster, listing};
 use platbook_chaos_tests::Cluster;
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::links::{Endpoint, Links};
 use platbook_chaos_tests::scrape::Scrape;
 use platbook_chaos_tests::status::{Slots, Status};
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_client::changes::{Filter, Mirror, Start};
 use platbook_client::{Client, Event, Listing, ListingId, Token};
 use platbook_protocol::{Slot, Zip};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::installation::{client, cluster, put};
 use platbook_chaos_tests::http::{self, Connection};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_client::group::{Batch, Group, GroupOptions, Handler};
 use platbook_client::{Client, Token};

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::installation::{client, cluster, put};
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_client::Token;
 use platbook_client::changes::Change;
 use platbook_client::group::{AckGuard, Batch, Group, GroupOptions, Handler};

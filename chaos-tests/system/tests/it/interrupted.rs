@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use platbook_chaos_tests::http::{self, Answer, Connection};
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_protocol::frame::Compressor;
 use platbook_protocol::listing::{Clocks, Parser, Prepared, PreparedBody};

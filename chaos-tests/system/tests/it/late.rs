@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{http, wait};
 use platbook_client::Client;
 use platbook_client::changes::{ChangeOp, Event};
 use platbook_client::group::{Batch, GroupOptions};
-use platbook_protocol::internal::{Origin, Replay};
+use platbook_protocol::late::{Origin, Replay};
 use platbook_server::Clock;
 use rand::SeedableRng;
 use rand::rngs::StdRng;

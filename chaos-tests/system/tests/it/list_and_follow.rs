@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::installation::{ZIPS, cluster, listing};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_client::changes::{ChangeOp, Event, Filter};
 use platbook_client::{Client, Listing, Token};
 use platbook_protocol::token::{Position, Token as Vector};

@@ -122,7 +122,7 @@ async fn a_retry_fetches_the_object_again_and_never_skips_its_mapping() {
         }
     })
     .await;
-    let unmapped = platbook_protocol::internal::UNMAPPED_ATTRIBUTE;
+    let unmapped = platbook_protocol::mapped::UNMAPPED_ATTRIBUTE;
     for key in ["plain", "page", "gone", "mapped"] {
         let message = json!({
             "message_id": key,

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use platbook_chaos_tests::authenticated::AuthenticatedStore;
 use platbook_chaos_tests::beside::package_file;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 use platbook_client::Client;
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use platbook_chaos_tests::beside::package_path;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 use serde_json::Value;
 

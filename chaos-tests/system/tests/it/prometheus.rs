@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::installation::{cluster, listing, sinks};
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use serde_json::{Value, json};
 
@@ -140,7 +140,7 @@ async fn alert_rules_load_and_every_dashboard_panel_has_data() {
         wait::until("Prometheus", TIMEOUT, async || api_get(&address, "/api/v1/rules").await);
     let rules = responses.await.expect("the server responds");
     let loaded = rules["groups"][0]["rules"].as_array().expect("a list").len();
-    assert_eq!(loaded, platbook_health::internal::alarms_file().matches("- alert: ").count());
+    assert_eq!(loaded, platbook_health::alarms_file().matches("- alert: ").count());
     let dashboard = std::fs::read(monitoring("dashboard.json")).expect("a dashboard");
     let dashboard: Value = serde_json::from_slice(&dashboard).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("a list").iter();

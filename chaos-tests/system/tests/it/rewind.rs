@@ -3,12 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use platbook_chaos_tests::internal::TIMEOUT;
-use platbook_chaos_tests::internal::{Machines, Processes};
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, beside, http, wait};
 use platbook_client::group::{Batch, GroupOptions};
 use platbook_protocol::frame::{Compressor, Dictionary};
-use platbook_protocol::internal::{DictionaryName, ProposeNamed};
+use platbook_protocol::history::calls::{DictionaryName, ProposeNamed};
 use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::op::{Body, Op, OpList};
 use platbook_protocol::problem::Code;

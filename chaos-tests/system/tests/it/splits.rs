@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::installation::{client, cluster, command, put, split};
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_client::group::{Batch, GroupOptions, Handler};
 use platbook_client::{Client, Token};
 use serde_json::{Value, json};

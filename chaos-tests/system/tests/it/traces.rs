@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::installation::{cluster_of, listing};
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use serde_json::json;
 

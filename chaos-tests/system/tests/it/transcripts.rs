@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 /// The router address used in the documentation.

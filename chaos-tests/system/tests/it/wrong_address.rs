@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 

@@ -3,17 +3,17 @@
 
 use base64::Engine;
 use platbook_input::{Input, Layout, Options, ShapeError};
-use platbook_protocol::codec;
 use platbook_protocol::follow::{Follow, FollowStart, NewestChange};
+use platbook_protocol::forward::ListingDigest;
 use platbook_protocol::frame::{Decompressor, FrameHead};
-use platbook_protocol::internal::{ListingDigest, decode_message, split_record};
+use platbook_protocol::late::stream::{decode_message, split_record};
 use platbook_protocol::listing::{Parsed, Parser, Summary, minify};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpIter, OpOutcome};
 use platbook_protocol::records::{self, Record};
-use platbook_protocol::rpc;
 use platbook_protocol::token::Token;
 use platbook_protocol::trace::Traceparent;
+use platbook_protocol::{codec, rpc};
 use platbook_tls::{Certificate, DetectedProtocol};
 
 /// A function that exercises a parser of untrusted input.
@@ -195,7 +195,7 @@ fn read_in_pieces(
 ) -> (Vec<platbook_input::Record>, Option<ShapeError>) {
     let options = Options { record_bytes_max: 1000, ..Options::default() };
     let mut layout = Layout::default();
-    platbook_input::internal::read_features(&mut layout, true);
+    layout.reads_features = true;
     let mut input = Input::new(options).with_layout(layout);
     let mut records = Vec::new();
     for piece in bytes.chunks(piece_bytes).map(Some).chain([None]) {

@@ -1,7 +1,8 @@
 //! Tests of origins and late reports.
 
-use platbook_protocol::internal::command::{Header, Operation, Submission};
-use platbook_protocol::internal::{Dating, Era, Purpose, Received};
+use platbook_protocol::command::{Header, Operation, Submission};
+use platbook_protocol::history::Era;
+use platbook_protocol::late::{Dating, Purpose, Received};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpOutcome;
 use platbook_protocol::register::{Admission, Message, Settled, Upsert, Version};

@@ -1,11 +1,14 @@
 //! Applies the repairs that make rows and registers agree, and records the shard's tenures.
 
+use platbook_protocol::agreement::calls::{ComparisonCursor, Realignment, Remedy};
+use platbook_protocol::agreement::realign::Evidence;
+use platbook_protocol::agreement::{TENURES_MAX, Tenure};
+use platbook_protocol::correction::is_correction;
+use platbook_protocol::history::Era;
 use platbook_protocol::id::check_listing_id;
-use platbook_protocol::internal::agreement::{
-    ComparisonCursor, Evidence, Realignment, Remedy, TENURES_MAX, Tenure,
-};
-use platbook_protocol::internal::{Era, RegisterState, SuspectReason, is_correction};
 use platbook_protocol::op::{Body, Stamp};
+use platbook_protocol::register::state::RegisterState;
+use platbook_protocol::vetting::suspects::SuspectReason;
 use platbook_protocol::{Revision, TimeMs};
 
 use super::ApplyBatch;

@@ -1,6 +1,6 @@
 //! Applies the compare-and-set of a checkpoint.
 
-use platbook_protocol::internal::{CHECKPOINTS_MAX, CheckpointChange};
+use platbook_protocol::checkpoint::{CHECKPOINTS_MAX, CheckpointChange};
 
 use super::ApplyBatch;
 use crate::error::StoreError;

@@ -2,11 +2,11 @@
 //! data shards. The rules are in `protocol::group`.
 
 use bincode::Decode;
+use platbook_protocol::command::Outcome;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest};
 use platbook_protocol::group::roster::GROUPS_MAX;
+use platbook_protocol::group::state::{Group, GroupResult};
 use platbook_protocol::group::{Claim, GroupChange, GroupOutcome, OffsetOutcome};
-use platbook_protocol::internal::command::Outcome;
-use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::lineage::add_born;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;

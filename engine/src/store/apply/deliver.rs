@@ -2,9 +2,9 @@
 //! shard.
 
 use platbook_protocol::Slot;
+use platbook_protocol::command::{Outcome, Submission};
 use platbook_protocol::coordination::{Coordination, Step, Verdict, is_within_shard};
-use platbook_protocol::internal::DatedWrite;
-use platbook_protocol::internal::command::{Outcome, Submission};
+use platbook_protocol::late::write::DatedWrite;
 use platbook_protocol::register::Message;
 
 use super::future::Screened;

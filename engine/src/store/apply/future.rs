@@ -1,11 +1,14 @@
 //! Applies the rules for send times that a wrong clock has put in the future.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::command::Submission;
-use platbook_protocol::internal::{Lowering, Screening, ShardTimes, StoredRegister, SuspectReason};
+use platbook_protocol::command::Submission;
+use platbook_protocol::correction::Lowering;
+use platbook_protocol::future::shard_times::ShardTimes;
+use platbook_protocol::future::{Screening, StoredRegister};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 use platbook_protocol::time::CLOCK_ERROR_MS_MAX;
+use platbook_protocol::vetting::suspects::SuspectReason;
 
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;

@@ -2,7 +2,8 @@
 
 use platbook_protocol::Seq;
 use platbook_protocol::group::roster::GROUPS_MAX;
-use platbook_protocol::internal::{DeclareRewind, Era};
+use platbook_protocol::history::Era;
+use platbook_protocol::history::calls::DeclareRewind;
 
 use super::ApplyBatch;
 use crate::error::StoreError;

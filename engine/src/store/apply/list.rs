@@ -1,7 +1,7 @@
 //! Maintains the quarantine, a bounded list of messages that cannot be applied.
 
 use platbook_protocol::codec;
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 use platbook_protocol::rpc::QuarantineRecord;
 
 use super::{ApplyBatch, Scope};

@@ -4,7 +4,7 @@
 //! without a metadata key remains valid: lookups fall back to the row itself.
 
 use platbook_protocol::Zip;
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 
 use super::ApplyBatch;
 use super::overlay::KnownRow;

@@ -23,9 +23,7 @@ mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
-use platbook_protocol::internal::command::{
-    Command, Header, Operation, Operations, Outcome, Repair,
-};
+use platbook_protocol::command::{Command, Header, Operation, Operations, Outcome, Repair};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 use platbook_protocol::planted::Bug;

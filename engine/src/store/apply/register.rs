@@ -2,15 +2,16 @@
 //! index entry.
 
 use platbook_protocol::backup::SavedRegister;
-use platbook_protocol::internal::command::{Outcome, Submission};
-use platbook_protocol::internal::{
-    Dating, Finding, Losers, Purpose, Received, RegisterState, Rule, SuspectReason, Trail, Vetted,
-    vet,
-};
+use platbook_protocol::command::{Outcome, Submission};
+use platbook_protocol::late::trail::{Finding, Losers, Trail};
+use platbook_protocol::late::{Dating, Purpose, Received, Rule};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Stamp};
 use platbook_protocol::planted::OrderingBug;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admitted, Context, Decision, Label, Message, Settled};
+use platbook_protocol::vetting::suspects::SuspectReason;
+use platbook_protocol::vetting::{Vetted, vet};
 use platbook_protocol::{Revision, Seq, TimeMs};
 
 use super::future::Screened;

@@ -1,7 +1,9 @@
 //! Applies repair commands, and records the decisions whose rows the leader must check.
 
-use platbook_protocol::internal::command::Outcome;
-use platbook_protocol::internal::{Fences, Lowering, ShardTimes};
+use platbook_protocol::command::Outcome;
+use platbook_protocol::correction::Lowering;
+use platbook_protocol::fences::Fences;
+use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::op::Stamp;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::{Revision, Slot, TimeMs};

@@ -1,7 +1,7 @@
 //! Applies `Write` and `Erase`, which update a row and its ZIP totals and record the change.
 
+use platbook_protocol::command::Outcome;
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::Body;
 use platbook_protocol::planted::Bug;

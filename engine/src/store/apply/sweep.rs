@@ -2,12 +2,11 @@
 //!
 //! The time index yields candidates in time order; each is checked against its row or register.
 
-use platbook_protocol::TimeMs;
-use platbook_protocol::internal::SuspectReason;
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 use platbook_protocol::op::Stamp;
-use platbook_protocol::row;
 use platbook_protocol::time::advance_retention;
+use platbook_protocol::vetting::suspects::SuspectReason;
+use platbook_protocol::{TimeMs, row};
 
 use super::ApplyBatch;
 use crate::error::StoreError;

@@ -1,10 +1,9 @@
 //! Applies the system shard's operations.
 
-use platbook_protocol::ShardId;
-use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::command::SystemOperation;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
-use platbook_protocol::ordering;
+use platbook_protocol::{ShardId, ordering};
 
 use super::ApplyBatch;
 use crate::error::StoreError;

@@ -17,13 +17,13 @@
 //! - Damage to counted keys stays visible: no write, split or snapshot recomputes their tally.
 
 pub(super) mod audit;
-pub(crate) mod check;
-pub(crate) mod condemned;
+pub mod check;
+pub mod condemned;
 pub(super) mod cursor;
-pub(crate) mod doubt;
+pub mod doubt;
 pub(super) mod ledger;
 
-use platbook_protocol::internal::RepairBug;
+use platbook_protocol::planted::repair::RepairBug;
 
 use super::layout::LayoutError;
 

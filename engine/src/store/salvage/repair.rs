@@ -10,11 +10,12 @@
 //! migration recreates, and recounts the ZIP totals, because a source may be damaged.
 
 use platbook_protocol::frame::FrameHead;
-use platbook_protocol::internal::{RegisterState, SuspectReason};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::Body;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::row::Row;
 use platbook_protocol::slot::hash;
+use platbook_protocol::vetting::suspects::SuspectReason;
 use platbook_protocol::{Revision, Slot, TimeMs, Zip};
 
 use super::assemble::{SalvageReport, SalvagedShard, clear, rewrite};

@@ -5,7 +5,7 @@
 //! rewritten to describe that body, with timestamps below those of any lost message, so that
 //! redelivery or reconciliation can still apply the message.
 
-use platbook_protocol::internal::RegisterState;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Upsert, Version};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 

@@ -1,14 +1,16 @@
 //! Tenures, the repair of registers, and the progress of a comparison.
 
-use platbook_protocol::internal::SuspectReason;
-use platbook_protocol::internal::agreement::{ComparisonCursor, Realignment};
+use platbook_protocol::agreement::calls::{ComparisonCursor, Realignment};
 use platbook_protocol::repair::Repair;
 use platbook_protocol::row::Row;
+use platbook_protocol::vetting::suspects::SuspectReason;
 
 use super::*;
-use crate::internal::{comparison_page, due_comparison, expectation, suspects, tenures};
 use crate::store::MayWait;
-use crate::store::agreement::{DueComparison, decode, encode};
+use crate::store::agreement::{
+    DueComparison, comparison_page, decode, due_comparison, encode, expectation, tenures,
+};
+use crate::store::lists::suspects;
 
 impl Fixture {
     fn in_era(&mut self, (level, era): (u32, u32), clock: u64, op: Op<'_>) {

@@ -1,7 +1,7 @@
 //! Replicas can be compared at one index while they apply entries in different batches.
 
 use super::*;
-use crate::internal::{Capture, RangeHash};
+use crate::store::capture::{Capture, RangeHash};
 
 fn entries(count: u64, frame_of: impl Fn(u64) -> u8) -> Vec<Entry> {
     let entry = |index| {

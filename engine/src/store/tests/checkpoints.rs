@@ -1,9 +1,9 @@
 //! The compare-and-set of checkpoints.
 
-use platbook_protocol::internal::{CHECKPOINTS_MAX, Checkpoint, CheckpointChange};
+use platbook_protocol::checkpoint::{CHECKPOINTS_MAX, Checkpoint, CheckpointChange};
 
 use super::*;
-use crate::internal::{checkpoint_names, checkpoint_of};
+use crate::store::checkpoints::{checkpoint_names, checkpoint_of};
 
 impl Fixture {
     /// Applies a change, and returns the version that is current afterwards.

@@ -1,7 +1,7 @@
 //! Tests of send times in the future, from format level 8 on.
 
+use platbook_protocol::command::{Operation, Outcome, Submission};
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::command::{Operation, Outcome, Submission};
 use platbook_protocol::register::{Label, Suspicion};
 use platbook_protocol::repair::Repair;
 
@@ -9,7 +9,8 @@ use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
 use crate::command::SplitShard;
-use crate::internal::{Reply, times_of};
+use crate::store::reply::Reply;
+use crate::store::times::times_of;
 
 const WRONG: u64 = NOW + 2 * MINUTE;
 const CORRECTED: u64 = NOW + 10_000;

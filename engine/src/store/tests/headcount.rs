@@ -8,7 +8,7 @@ use super::model::random_entries;
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::internal::{Headcount, headcount};
+use crate::store::headcount::{Headcount, headcount};
 
 fn scanned(shard: &ShardStore) -> Headcount {
     let slots = shard.slots().unwrap();

@@ -1,13 +1,15 @@
 //! Eras and declared rewinds.
 
 use platbook_protocol::group::{GroupChange, GroupSettings, Lease};
-use platbook_protocol::internal::DeclareRewind;
+use platbook_protocol::history::calls::DeclareRewind;
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::{NodeId, Seq};
 
 use super::contents::counted;
 use super::*;
-use crate::internal::{applied_commands, checkpoint_names, eras_of};
+use crate::store::checkpoints::checkpoint_names;
+use crate::store::command_sum::applied_commands;
+use crate::store::eras::eras_of;
 use crate::system::SystemCommand;
 
 fn in_era(era: u32, op: Op<'_>) -> EntryBody {

@@ -30,8 +30,8 @@ mod sweep;
 mod system;
 mod usage;
 
-use platbook_protocol::internal::Era;
-use platbook_protocol::internal::command::{Command, Header, SystemOperation};
+use platbook_protocol::command::{Command, Header, SystemOperation};
+use platbook_protocol::history::Era;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Op, OpList, OpOutcome, Stamp};
 use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
@@ -40,7 +40,7 @@ use tempfile::TempDir;
 
 use super::{Applied, Entry, EntryBody, Position, ShardStore, Store, StoreConfig};
 use crate::command;
-use crate::internal::limit_ordering_cache;
+use crate::store::ordering_cache::limit_ordering_cache;
 
 const SHARD: ShardId = ShardId(3);
 const REPLICA: ReplicaId = ReplicaId(9);

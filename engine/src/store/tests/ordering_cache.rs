@@ -8,10 +8,10 @@ use super::model::random_entries;
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::internal::{is_intact, lose_slots_for_test, ordering_cache_usage};
+use crate::store::contents::check::{is_intact, lose_slots_for_test};
 use crate::store::db::Batch;
 use crate::store::key::{self, Key};
-use crate::store::ordering_cache::{Cause, OrderingWrites};
+use crate::store::ordering_cache::{Cause, OrderingWrites, ordering_cache_usage};
 
 /// Asserts that the cache has nothing but the values that RocksDB has.
 fn assert_coherent(f: &Fixture) {

@@ -1,10 +1,12 @@
 //! The outcomes that the released types cannot tell apart.
 
-use platbook_protocol::internal::command::{Carrier, Operation, Outcome, Response, Submission};
-use platbook_protocol::internal::{Dating, Policy, Purpose, Received, Sketch, Vetting};
+use platbook_protocol::command::{Carrier, Operation, Outcome, Response, Submission};
+use platbook_protocol::late::{Dating, Purpose, Received};
+use platbook_protocol::vetting::sketch::Sketch;
+use platbook_protocol::vetting::{Policy, Vetting};
 
 use super::*;
-use crate::internal::Reply;
+use crate::store::reply::Reply;
 
 #[test]
 fn a_proposer_decodes_the_outcomes_that_the_shard_has_produced() {

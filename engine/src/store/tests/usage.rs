@@ -1,7 +1,7 @@
 //! The space of deleted listings is found without reading rows, and can be freed.
 
 use super::*;
-use crate::internal::{compact_slots, slot_usage};
+use crate::store::usage::{compact_slots, slot_usage};
 
 #[test]
 fn deleted_rows_count_as_garbage_until_their_slots_are_compacted() {

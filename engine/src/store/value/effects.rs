@@ -1,7 +1,7 @@
 //! Effects records, which describe a log entry's changes so that consumers need not read the rows.
 
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::internal::Finding;
+use platbook_protocol::late::trail::Finding;
 use platbook_protocol::{Revision, Seq, TimeMs, Zip, codec};
 
 use crate::store::layout::{LayoutError, Reader, Writer};

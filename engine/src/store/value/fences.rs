@@ -1,7 +1,7 @@
 //! The encoding of a shard's latest fences.
 
 use platbook_protocol::Revision;
-use platbook_protocol::internal::{Fences, ListingFence};
+use platbook_protocol::fences::{Fences, ListingFence};
 
 use crate::store::layout::{LayoutError, Reader, Writer};
 

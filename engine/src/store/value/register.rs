@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::internal::{Matched, Misdated, RegisterState, Sketch, Trail};
+use platbook_protocol::future::Misdated;
+use platbook_protocol::late::trail::Trail;
 use platbook_protocol::op::Body;
+use platbook_protocol::register::state::{Matched, RegisterState};
 use platbook_protocol::register::{Upsert, Version};
+use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::{Digest, Revision, TimeMs, codec};
 
 use crate::store::key::Due;

@@ -1,7 +1,7 @@
 //! Encodings of shard metadata: applied position, sequence number, horizons, totals and membership.
 
 use bytes::Bytes;
-use platbook_protocol::internal::ShardTimes;
+use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs, codec};
 

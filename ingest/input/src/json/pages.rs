@@ -106,7 +106,7 @@ mod tests {
     fn pages(text: &str) -> Vec<Page> {
         let mut reader = Reader::new(text.as_bytes(), Options::default());
         while reader.try_next().unwrap().is_some() {}
-        crate::internal::pages(reader.input()).to_vec()
+        reader.input().pages().to_vec()
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
         };
         let second = Page { has_more: true, ..Page::default() };
         let third = Page { records: 1, total: Some(7), ..Page::default() };
-        assert_eq!(pages(text), [first, second, third]);
-        assert_eq!(pages(r#"[{"ListingKey":"a","total":5}]"#), []);
+        assert_eq!(text.pages(), [first, second, third]);
+        assert_eq!(r#"[{"ListingKey":"a","total":5}]"#.pages(), []);
     }
 }

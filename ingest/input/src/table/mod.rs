@@ -5,7 +5,7 @@ mod columns;
 mod header;
 mod keyless;
 mod number;
-pub(crate) mod portal;
+pub mod portal;
 mod row;
 mod rows;
 

@@ -32,7 +32,7 @@ fn read_with(input: &[u8], options: &Options) -> Found {
 fn read_in_pieces(input: &[u8], piece_bytes: usize, options: &Options) -> Found {
     let mut pieces = input.chunks(piece_bytes);
     let mut layout = Layout::default();
-    platbook_input::internal::read_features(&mut layout, true);
+    layout.reads_features = true;
     let mut reader = Input::new(options.clone()).with_layout(layout);
     let mut records = Vec::new();
     let mut is_ended = false;

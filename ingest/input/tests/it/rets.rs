@@ -122,7 +122,7 @@ fn each_response_is_a_page_with_its_count() {
     input.push((response("<DATA>\tb\t</DATA><MAXROWS/>") + &response("")).into());
     input.end();
     while input.next().expect("the format is known").is_some() {}
-    let pages = platbook_input::internal::pages(&input).iter();
+    let pages = input.pages().iter();
     let pages: Vec<_> = pages.map(|page| (page.records, page.total, page.has_more)).collect();
     assert_eq!(pages, [(2, Some(3), true), (1, Some(3), false)]);
 }

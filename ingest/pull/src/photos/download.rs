@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures_util::future::join_all;
 use platbook_protocol::TimeMs;
-use platbook_storage::internal::image_type;
+use platbook_storage::image_type;
 use tokio::time::Instant;
 
 use super::gallery::failure;

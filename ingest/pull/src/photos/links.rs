@@ -1,8 +1,8 @@
 //! Replaces the URLs in a listing's Media. This module performs no I/O.
 
 use platbook_http::encode;
-use platbook_listing::internal::COPIED_PHOTOS;
 use platbook_listing::json;
+use platbook_listing::media::COPIED_PHOTOS;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::record::{field, text, with_field};

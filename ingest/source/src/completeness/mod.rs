@@ -14,7 +14,7 @@ use std::io::Read;
 use std::path::Path;
 
 use platbook_input::Shape;
-use platbook_input::internal::{Page, column_names, ends_inside_row, has_columns, pages};
+use platbook_input::json::Page;
 use platbook_listing::names::same;
 use platbook_listing::{Field, Mapping};
 use platbook_protocol::TimeMs;
@@ -45,7 +45,7 @@ fn is_well_formed<R: Read>(file: &Records<R>) -> bool {
         return file.input().shape().is_some();
     };
     let mapped = file.mapped_columns();
-    column_names(file.input()).into_iter().any(|name| {
+    file.input().column_names().into_iter().any(|name| {
         same(name, &id_name())
             || Mapping::field_of(name).is_some()
             || mapped.iter().any(|(column, _)| same(column, name))
@@ -57,8 +57,8 @@ fn is_well_formed<R: Read>(file: &Records<R>) -> bool {
 pub fn has_fixed_columns<R: Read>(file: &Records<R>) -> bool {
     // A workbook has no shape.
     file.input().shape().is_none()
-        || has_columns(file.input())
-        || pages(file.input()).first().is_some_and(query::selects)
+        || file.input().has_columns()
+        || file.input().pages().first().is_some_and(query::selects)
 }
 
 /// The result of examining a copy.
@@ -84,9 +84,9 @@ impl Completeness {
             records,
             is_blank: records == 0 && !is_well_formed(file),
             has_fixed_columns: records > 0 && has_fixed_columns(file),
-            is_cut: ends_inside_row(file.input()),
+            is_cut: file.input().ends_inside_row(),
         });
-        self.pages.extend_from_slice(pages(file.input()));
+        self.pages.extend_from_slice(file.input().pages());
     }
 
     /// Returns whether there are no records, and a file lacks even a header or an empty page. That

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platbook_input::internal::Page;
+use platbook_input::json::Page;
 
 use super::query::{filter, parameter};
 

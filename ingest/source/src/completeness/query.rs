@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use percent_encoding::percent_decode_str;
-use platbook_input::internal::Page;
+use platbook_input::json::Page;
 use platbook_listing::names::{contains_any, is_any, same};
 use platbook_listing::{Field, Kind};
 use platbook_protocol::TimeMs;

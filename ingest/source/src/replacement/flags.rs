@@ -1,6 +1,6 @@
 //! Summarizes the display flags of a listing, so that two versions can be compared.
 
-use platbook_listing::internal::{display_flags, permits};
+use platbook_listing::visibility::permits;
 use platbook_listing::{Field, Record};
 
 use super::profile::is_filled;
@@ -30,7 +30,7 @@ pub struct Flags {
 
 /// Returns the standard permission and the JSON of every flag.
 fn occurrences<'a>(record: &Record<'a>) -> impl Iterator<Item = (Field, &'a str)> {
-    let by_meaning = display_flags(record).iter().map(|one| (one.subject.permission().0, one.raw));
+    let by_meaning = record.display_flags().iter().map(|one| (one.subject.permission().0, one.raw));
     record.permissions().iter().copied().chain(by_meaning)
 }
 

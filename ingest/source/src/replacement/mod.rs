@@ -86,7 +86,7 @@ fn is_stub(record: &Profile, stored: &Profile) -> bool {
     let lacks_price = stored.has_price && !record.has_price && !ends_offer(record, stored);
     let lacks_essentials = stored.zip != 0 && record.zip == 0 || lacks_price || lacks_status;
     // Empty cells count as members, so a table is also judged by the names that it lacks.
-    platbook_protocol::internal::is_stub(record.members, stored.filled, lacks_essentials)
+    platbook_protocol::vetting::sketch::is_stub(record.members, stored.filled, lacks_essentials)
         || lacks_essentials && stored.unseen > 0
         || lacks_columns(record, stored) && stored.unseen * 2 >= stored.filled
 }

@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use platbook_listing::internal::{IGNORE_FLAGS, address_stem};
+use platbook_listing::home::address_stem;
 use platbook_listing::names::is_any;
 use platbook_listing::{
-    Field, HiddenReason, HomeIdentity, Listing, Mapping, Record, Status, Visibility, json, value,
+    Field, HiddenReason, HomeIdentity, IGNORE_FLAGS, Listing, Mapping, Record, Status, Visibility,
+    json, value,
 };
 use platbook_protocol::{TimeMs, Zip};
 use xxhash_rust::xxh3::xxh3_64;

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use platbook_listing::internal::display_flags;
 use platbook_listing::{Record, json};
 
 use crate::display::entry;

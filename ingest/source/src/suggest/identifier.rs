@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use platbook_input::internal::portal_id_columns;
+use platbook_input::table::portal::portal_id_columns;
 use platbook_listing::names::is_any;
 use platbook_listing::{Field, Kind};
 

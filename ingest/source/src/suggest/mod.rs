@@ -57,7 +57,7 @@ pub fn for_files(
     source.options.record_bytes_max = DOCUMENT_BYTES_MAX;
     let mut layout = Layout::default();
     layout.id_column = IdColumn::Ignored;
-    platbook_input::internal::read_features(&mut layout, true);
+    layout.reads_features = true;
     let mut profile = Profile { deletes: Some(Default::default()), ..Profile::default() };
     profile.may_be_portal = source.options.id_name == "ListingKey";
     for path in paths {
@@ -78,7 +78,7 @@ pub fn for_files(
                     Err(bad) => profile.skip(format!("line {}: {bad}", record.line)),
                 }
             }
-            profile.may_be_portal &= platbook_input::internal::has_columns(reader.input());
+            profile.may_be_portal &= reader.input().has_columns();
             anyhow::Ok(())
         };
         read().with_context(|| format!("cannot read {}", path.display()))?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use platbook_listing::internal::address_stem;
+use platbook_listing::home::address_stem;
 use platbook_listing::names::contains_any;
 use platbook_listing::{Field, json, value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

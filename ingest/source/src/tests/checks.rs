@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{load, suggest, try_load};
-use crate::internal::{OnContradiction, collect_findings};
+use crate::source::{OnContradiction, collect_findings};
 use crate::{Keys, SourceArgs};
 
 /// Returns a table with one row for each number from 1 to `count`.

@@ -3,7 +3,7 @@
 use platbook_listing::Visibility;
 
 use super::{load, suggest, try_load, with_file};
-use crate::internal::{check_flags_ahead, check_flags_of};
+use crate::unclear_flags::{check_flags_ahead, check_flags_of};
 use crate::{Keys, SourceArgs, SourceMapping};
 
 const TABLE: &str = "ListingKey,Price,Private,Code,Owner Opt Out\na,5,N,N,N\nb,5,Y,N,N\nc,5,,Y,\n";

@@ -1,7 +1,7 @@
 //! The keys of a source on every path, and the keys that a store already holds.
 
 use super::{Loaded, load, suggest};
-use crate::internal::SourceRow;
+use crate::other_keys::SourceRow;
 
 const REDFIN: &str = "SALE TYPE,SOLD DATE,ADDRESS,ZIP OR POSTAL CODE,PRICE,STATUS,URL (SEE),MLS#\n";
 const OFFER: &str = "MLS Listing,,5 Elm St,97038,400000,Active,https://a.example/home/51,801\n";

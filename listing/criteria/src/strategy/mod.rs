@@ -6,12 +6,12 @@
 //!
 //! An unknown cost is never zero. The outcome names it, and then meets no target.
 
-pub(crate) mod activity;
+pub mod activity;
 mod arithmetic;
-pub(crate) mod inputs;
-pub(crate) mod outcome;
+pub mod inputs;
+pub mod outcome;
 mod rents;
-pub(crate) mod terms;
+pub mod terms;
 #[cfg(test)]
 mod tests;
 

@@ -3,8 +3,12 @@
 use serde_json::{Value, json};
 
 use super::Pairs;
+use super::activity::*;
+use super::inputs::*;
+use super::outcome::*;
 use super::terms::PARAMETERS;
-use crate::internal::*;
+use super::terms::*;
+use super::*;
 
 const RESALE: &str = "plan=resale&months=6&holding=900&interest=10&selling=6&margin=15";
 const RENTAL: &str = "plan=rental&vacancy=5&upkeep=15&insurance=1200";

@@ -2,7 +2,7 @@
 //!
 //! Overlapping markets share blocks, so each sale is in memory once.
 
-pub(crate) mod edit;
+pub mod edit;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -4,8 +4,8 @@
 //! Each lesson compares a sale with the estimate that the home had at the time. The service makes
 //! those estimates for each fit, whereas a backtest has them already.
 
-pub(crate) mod bidding;
-pub(crate) mod renovation;
+pub mod bidding;
+pub mod renovation;
 
 use std::sync::Arc;
 

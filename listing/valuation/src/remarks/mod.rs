@@ -6,10 +6,10 @@
 
 mod context;
 mod phrases;
-pub(crate) mod suspicion;
+pub mod suspicion;
 #[cfg(test)]
 mod tests;
-pub(crate) mod vocabulary;
+pub mod vocabulary;
 mod words;
 
 use std::ops::Range;

@@ -1,7 +1,9 @@
 //! Edited blocks, the reach of estimates, and parameters that outlive their fit.
 
 use super::*;
-use crate::internal::{ChangedSales, Edit, Parameters, edited, traced};
+use crate::block::edit::{Edit, edited};
+use crate::model::Parameters;
+use crate::reach::{ChangedSales, traced};
 
 /// Returns a sale that often duplicates another one, or shares a deed with it.
 fn related(random: &mut StdRng, sales: &[Sale]) -> Sale {

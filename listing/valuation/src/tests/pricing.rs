@@ -1,9 +1,11 @@
 //! What a market learns about bidding and renovations.
 
 use super::*;
-use crate::internal::{
-    Bidding, Contest, PriceLevels, Renovation, backtest_by_period, past_estimates, quick_resales,
-};
+use crate::backtest::backtest_by_period;
+use crate::pricing::bidding::{Bidding, Contest};
+use crate::pricing::past_estimates;
+use crate::pricing::renovation::{PriceLevels, Renovation};
+use crate::repeats::quick_resales;
 
 const ESTIMATE: Interval = Interval {
     p02: 400e3,

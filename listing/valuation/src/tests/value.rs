@@ -1,7 +1,10 @@
 //! The market value, the price index, and the prices of tenure and views.
 
 use super::*;
-use crate::internal::{Blend, Models, PriceIndex, deflated, repeat_sales, resales};
+use crate::blend::{Blend, resales};
+use crate::index::PriceIndex;
+use crate::model::Models;
+use crate::repeats::{deflated, repeat_sales};
 
 const ESTIMATE: Interval = Interval {
     p02: 400e3,

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::{Expectation, doubt_of, expectation, tenures, unsettled_register};
-use platbook_protocol::internal::agreement::{
-    Difference, Doubted, Evidence, Realignment, Remedy, Tenure,
-};
+use platbook_engine::store::agreement::{Expectation, expectation, tenures, unsettled_register};
+use platbook_engine::store::contents::doubt::doubt_of;
+use platbook_protocol::agreement::Tenure;
+use platbook_protocol::agreement::calls::{Difference, Doubted, Realignment, Remedy};
+use platbook_protocol::agreement::realign::Evidence;
 use platbook_protocol::op::BATCH_BYTES_MAX;
 use platbook_protocol::register::Context;
 use platbook_protocol::repair::Repair;

@@ -10,11 +10,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::{ComparisonPage, comparison_page};
 use platbook_engine::store::ShardStore;
-use platbook_protocol::internal::agreement::{
-    ComparedRows, ComparisonCursor, DOUBTS_MAX, Doubted, is_stray,
-};
+use platbook_engine::store::agreement::{ComparisonPage, comparison_page};
+use platbook_protocol::agreement::calls::{ComparedRows, ComparisonCursor, DOUBTS_MAX, Doubted};
+use platbook_protocol::agreement::is_stray;
 use platbook_protocol::row::Row;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, Slot, Zip};

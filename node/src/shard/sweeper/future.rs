@@ -7,10 +7,11 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::times_of;
+use platbook_engine::store::times::times_of;
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
-use platbook_protocol::internal::command::Outcome;
-use platbook_protocol::internal::{Lowering, future_time, is_correction};
+use platbook_protocol::command::Outcome;
+use platbook_protocol::correction::{Lowering, is_correction};
+use platbook_protocol::future::future_time;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::{Consistency, RpcError};

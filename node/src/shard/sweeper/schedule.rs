@@ -7,7 +7,7 @@ use platbook_protocol::level::Level;
 /// sweeps are 25 seconds apart.
 ///
 /// They must be less than 30 seconds apart. A send time may be 30 seconds ahead, and must stay
-/// within [`FUTURE_MS`](platbook_protocol::internal::FUTURE_MS) of the retention clock, or a clock
+/// within [`FUTURE_MS`](platbook_protocol::correction::FUTURE_MS) of the retention clock, or a clock
 /// that falls behind would have it lowered.
 const LAG_MS_MAX: u64 = 22_500;
 

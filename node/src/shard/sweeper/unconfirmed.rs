@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use platbook_engine::store::Unconfirmed;
-use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::command::Outcome;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::row::Row;
 use platbook_protocol::rpc::RpcError;

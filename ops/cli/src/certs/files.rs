@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use platbook_tls::Pem;
 
 /// Writes the key, certificate and CA bundle of one process.

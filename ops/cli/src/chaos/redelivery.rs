@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use platbook_chaos_tests::Cluster;
-use platbook_chaos_tests::internal::{Nodes, Redeliveries};
-use platbook_engine::internal::lose_registers_for_test;
+use platbook_chaos_tests::redelivery::{Nodes, Redeliveries};
+use platbook_engine::store::silent_loss::lose_registers_for_test;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::NodeId;
 

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use platbook_chaos_tests::Cluster;
-use platbook_chaos_tests::internal::{Extent, Processes, Rewinds};
+use platbook_chaos_tests::rewind::processes::Processes;
+use platbook_chaos_tests::rewind::{Extent, Rewinds};
 
 use super::{ClusterArgs, progress};
 use crate::output;

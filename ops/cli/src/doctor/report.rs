@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use platbook_client::TimeMs;
 use platbook_health::Severity::{Unchecked, Warning};
-use platbook_health::internal::{Backups, advise_recovery, check_identities, merge_by_cause};
-use platbook_health::{Check, Diagnosis, Finding, Process};
-use platbook_health::{check_cluster, check_groups, check_process};
+use platbook_health::{
+    Backups, Check, Diagnosis, Finding, Process, advise_recovery, check_cluster, check_groups,
+    check_identities, check_process, merge_by_cause,
+};
 use serde::Serialize;
 use serde_json::json;
 

@@ -10,8 +10,7 @@ use futures_util::future::join_all;
 use platbook_client::admin::{Admin, Page};
 use platbook_client::status::{ClusterStatus, GroupSummary};
 use platbook_client::{ClientFlags, Error, TimeMs};
-use platbook_health::Process;
-use platbook_health::internal::Backups;
+use platbook_health::{Backups, Process};
 use platbook_server::Clock;
 
 use super::InstallationArgs;

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use serde::{Deserialize, Serialize};
 
 use super::target::with_suffix;

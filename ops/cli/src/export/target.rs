@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 
 /// The zstd compression level.
 const ZSTD_LEVEL: i32 = 3;

@@ -10,7 +10,7 @@ use clap::ArgGroup;
 use platbook_client::ClientFlags;
 use platbook_client::admin::{Admin, Page};
 use platbook_client::internal::mapping_retries;
-use platbook_ingest::internal::Objects;
+use platbook_ingest::Objects;
 use platbook_source::SourceMapping;
 use serde_json::Value;
 

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use platbook_client::admin::Admin;
 use platbook_client::{Error, Problem, WriteError};
-use platbook_ingest::internal::{Objects, translate};
-use platbook_protocol::internal::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
+use platbook_ingest::{Objects, translate};
+use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::problem::Code;
 use platbook_source::SourceMapping;
-use platbook_source::internal::prefix_of;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -108,7 +107,7 @@ fn mapped_body(
     let is_unrecorded = message.detail.contains("rejected by the mapping");
     let recorded = message.attributes.get(UNMAPPED_ATTRIBUTE).map(String::as_str);
     let prefix = recorded.or((!is_unrecorded).then_some(""));
-    if let Some(prefix) = prefix.filter(|prefix| *prefix != prefix_of(mapping)) {
+    if let Some(prefix) = prefix.filter(|prefix| *prefix != mapping.id_prefix()) {
         let detail = format!("the message is from another source, whose id_prefix is {prefix:?}");
         return Err(rejected("other_source", &detail));
     }

@@ -9,14 +9,14 @@ use std::collections::{BTreeSet, HashSet};
 
 use anyhow::Context;
 use platbook_client::{Client, ListingId};
-use platbook_listing::Status;
-use platbook_listing::internal::OFF_THE_MARKET;
+use platbook_listing::{OFF_THE_MARKET, Status};
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_program::spill::{PARTITIONS, Spill, SpillWriter};
 use platbook_protocol::listing::Parser;
 use platbook_protocol::{TimeMs, Zip};
-use platbook_source::internal::replacement::{Columns, PROFILE_BYTES, Profile, is_older, label};
-use platbook_source::internal::{Completeness, Findings, as_listing};
+use platbook_source::completeness::{Completeness, Findings};
+use platbook_source::replacement::{Columns, PROFILE_BYTES, Profile, is_older, label};
+use platbook_source::verbatim::as_listing;
 use tokio::task::block_in_place;
 use xxhash_rust::xxh3::xxh3_64;
 

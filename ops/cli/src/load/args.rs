@@ -8,7 +8,7 @@ use anyhow::bail;
 use platbook_client::{Client, ClientFlags};
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
-use platbook_source::internal::VerbatimArgs;
+use platbook_source::verbatim::VerbatimArgs;
 use tokio_util::sync::CancellationToken;
 
 use super::guard::{Guard, Rules};

@@ -43,7 +43,7 @@ impl Census {
         self.sales += u64::from(listing.is_closed() && listing.market() != Market::Lease);
         self.hidden_listings += u64::from(!listing.is_public());
         match (listing.status(), listing.stated_status()) {
-            _ if platbook_listing::internal::is_absent(listing) => {}
+            _ if platbook_listing::is_absent(listing) => {}
             (None, Some(text)) => {
                 self.unrecognised_statuses += 1;
                 let text = format!("{text:.40}");

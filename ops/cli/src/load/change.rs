@@ -5,8 +5,7 @@
 
 use std::cmp::Ordering;
 
-use platbook_listing::internal::is_absent;
-use platbook_listing::{Date, Field, Listing, Market, Status};
+use platbook_listing::{Date, Field, Listing, Market, Status, is_absent};
 
 /// The facts by which two versions are compared.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use platbook_listing::internal::COPIED_PHOTOS;
+use platbook_listing::media::COPIED_PHOTOS;
 use platbook_listing::{Field, Listing};
 use platbook_protocol::Zip;
 use platbook_protocol::listing::Listing as Upsert;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use platbook_listing::json;
-use platbook_source::internal::replacement::{Columns, Profile, lacking_fields};
+use platbook_source::replacement::{Columns, Profile, lacking_fields};
 
 /// Returns the names of the fields in order, without annotations, and whether each is blank.
 fn cells(body: &[u8]) -> Vec<(String, bool)> {

@@ -18,10 +18,10 @@ use platbook_listing::Date;
 use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
-use platbook_source::internal::as_listing;
-use platbook_source::internal::replacement::{
+use platbook_source::replacement::{
     Columns, Objection, Profile, Width, is_older, lacking_fields, lacks_columns, objection,
 };
+use platbook_source::verbatim::as_listing;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;

@@ -1,7 +1,7 @@
 //! Adds the price cuts and returns that a load observes to the records that it sends.
 
 use bytes::Bytes;
-use platbook_listing::internal::{is_tracked, with_history};
+use platbook_listing::history::{is_tracked, with_history};
 use platbook_listing::read;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parsed, Parser};

@@ -6,8 +6,8 @@
 
 use anyhow::{bail, ensure};
 use platbook_client::{Client, ListingId};
-use platbook_listing::internal::{ABSENT_SINCE, is_absent, without_history};
-use platbook_listing::{json, read};
+use platbook_listing::history::without_history;
+use platbook_listing::{ABSENT_SINCE, is_absent, json, read};
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
 use tokio::task::block_in_place;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use platbook_protocol::TimeMs;
 use platbook_source::Keys;
-use platbook_source::internal::{OnContradiction, collect_findings};
+use platbook_source::source::{OnContradiction, collect_findings};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use anyhow::bail;
 use platbook_client::{Client, Listing, ListingId};
 use platbook_protocol::Zip;
-use platbook_source::internal::{KeyScheme, SourceRow, as_listing};
+use platbook_source::other_keys::{KeyScheme, SourceRow};
+use platbook_source::verbatim::as_listing;
 use tokio::sync::OnceCell;
 use tokio::task::block_in_place;
 

@@ -1,7 +1,7 @@
 //! Reports what a load changes, in the same form before and after it.
 
 use anyhow::bail;
-use platbook_source::internal::Completeness;
+use platbook_source::completeness::Completeness;
 use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use platbook_client::answer::Rejection;
 use platbook_protocol::listing::{Parsed, Parser};
 use platbook_protocol::problem::Code;
-use platbook_source::internal::as_listing;
+use platbook_source::verbatim::as_listing;
 use tokio::sync::{mpsc, oneshot};
 
 use super::batch::rejection;

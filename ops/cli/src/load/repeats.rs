@@ -13,7 +13,7 @@ use std::sync::Arc;
 use anyhow::ensure;
 use platbook_client::ListingId;
 use platbook_protocol::listing::{Order, Parsed};
-use platbook_source::internal::replacement::{Columns, Profile, objection};
+use platbook_source::replacement::{Columns, Profile, objection};
 use platbook_source::{Keys, SourceArgs};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;

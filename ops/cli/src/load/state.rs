@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use platbook_protocol::TimeMs;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use serde::{Deserialize, Serialize};
 
 /// The version of the checkpoint format.

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use platbook_listing::internal::{Verdict, display_flags};
-use platbook_listing::{Field, Kind, Listing, Visibility, json, names, value};
+use platbook_listing::{Field, Kind, Listing, Verdict, Visibility, json, names, value};
 use platbook_protocol::listing::{Listing as Upsert, Parser, WarningKind};
-use platbook_source::internal::{Completeness, ValueFindings, unused_columns};
+use platbook_source::check::Findings as ValueFindings;
+use platbook_source::completeness::Completeness;
+use platbook_source::suggest::unused_columns;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -108,7 +109,7 @@ impl Survey {
         // Values borrow from the body, so their addresses identify the columns they came from.
         let values = Field::ALL.iter().filter_map(|field| Some((*field, listing.raw(*field)?)));
         let mut values: Vec<_> = values.chain(listing.permissions().iter().copied()).collect();
-        let flags = display_flags(listing).iter();
+        let flags = listing.display_flags().iter();
         values.extend(flags.map(|flag| (flag.subject.permission().0, flag.raw)));
         values.sort_by_key(|(_, raw)| raw.as_ptr());
         let mut values = values.into_iter().peekable();
@@ -300,7 +301,7 @@ fn meaning(listing: &Listing<'_>, field: Field) -> Field {
 }
 
 fn interpret(listing: &Listing<'_>, field: Field, raw: &str) -> Option<Value> {
-    if let Some(flag) = display_flags(listing).iter().find(|flag| std::ptr::eq(flag.raw, raw)) {
+    if let Some(flag) = listing.display_flags().iter().find(|flag| std::ptr::eq(flag.raw, raw)) {
         let is_allowed = flag.verdict != Verdict::Denies(flag.subject);
         return Some((is_allowed == flag.subject.permission().1).into());
     }

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{bail, ensure};
-use platbook_source::internal::Findings;
-use platbook_source::internal::replacement::{
+use platbook_source::completeness::Findings;
+use platbook_source::replacement::{
     Objection, Profile, Width, is_conflict, is_older, is_same_version, lacks_columns, objection,
 };
 

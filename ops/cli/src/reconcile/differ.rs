@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use platbook_protocol::{Digest, TimeMs};
-use platbook_source::internal::replacement::{Objection, is_conflict, objection};
+use platbook_source::replacement::{Objection, is_conflict, objection};
 use serde::{Deserialize, Serialize};
 
 use super::spill::Side;
@@ -106,7 +106,7 @@ impl Part {
 
 #[cfg(test)]
 mod tests {
-    use platbook_source::internal::replacement::Profile;
+    use platbook_source::replacement::Profile;
 
     use super::*;
 

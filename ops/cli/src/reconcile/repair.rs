@@ -8,7 +8,7 @@ use bytes::Bytes;
 use platbook_client::Client;
 use platbook_protocol::Digest;
 use platbook_protocol::listing::Parser;
-use platbook_source::internal::as_upsert;
+use platbook_source::verbatim::as_upsert;
 use serde_json::json;
 
 use super::changes;

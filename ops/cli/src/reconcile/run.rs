@@ -7,12 +7,12 @@ use anyhow::{Context, ensure};
 use platbook_client::answer::Rejection;
 use platbook_client::internal::replacing;
 use platbook_client::{Client, ClientFlags};
-use platbook_ingest::internal::ComparedCopy;
+use platbook_ingest::ComparedCopy;
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Listing, Parser};
-use platbook_source::internal::VerbatimArgs;
-use platbook_source::internal::replacement::Objection;
+use platbook_source::replacement::Objection;
+use platbook_source::verbatim::VerbatimArgs;
 use serde::Serialize;
 use tokio::runtime::Handle;
 

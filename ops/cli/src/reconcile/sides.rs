@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_listing::internal::without_history;
+use platbook_listing::history::without_history;
 use platbook_protocol::listing::{Listing, ListingError, Order, Parsed, Parser, WarningKind};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{Digest, ListingId, TimeMs};
 use platbook_source::Keys;
-use platbook_source::internal::replacement::{Columns, Profile};
-use platbook_source::internal::{Completeness, as_listing};
+use platbook_source::completeness::Completeness;
+use platbook_source::replacement::{Columns, Profile};
+use platbook_source::verbatim::as_listing;
 
 use super::run::ReconcileArgs;
 use super::spill::{Side, Spill, Spilled};

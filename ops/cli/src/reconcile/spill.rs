@@ -6,7 +6,7 @@ use anyhow::Context;
 pub(super) use platbook_program::spill::PARTITIONS as PARTS;
 use platbook_program::spill::{self, SpillWriter};
 use platbook_protocol::Digest;
-use platbook_source::internal::replacement::{PROFILE_BYTES, Profile};
+use platbook_source::replacement::{PROFILE_BYTES, Profile};
 
 /// A tag, a digest and a profile.
 const VALUE_BYTES: usize = 1 + 16 + PROFILE_BYTES;

@@ -135,7 +135,7 @@ pub(crate) fn run(args: &SetupArgs) -> Result<()> {
     let prometheus = out.join("prometheus");
     ca.provide(&prometheus, Role::Client, permissions::holder("metrics"), &[])?;
     write(&prometheus, "prometheus.yml", &config::prometheus(&site), 0o644)?;
-    write(&prometheus, "alarms.yml", &platbook_health::internal::alarms_file(), 0o644)?;
+    write(&prometheus, "alarms.yml", &platbook_health::alarms_file(), 0o644)?;
     scripts::write_all(&site, &out)?;
     warn(&site, &args.file, &text)?;
     if previous.is_some_and(|it| it.may_form) && !formation.may_form && !state.progress.has_formed {

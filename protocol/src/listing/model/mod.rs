@@ -6,10 +6,10 @@
 //! addresses and media to the same record, so the two cannot disagree. `display` recognizes the
 //! display flags that have none of the catalog's names.
 
-pub(crate) mod absence;
+pub mod absence;
 mod date;
 mod derived;
-pub(crate) mod display;
+pub mod display;
 mod field;
 pub mod json;
 mod layout;

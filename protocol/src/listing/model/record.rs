@@ -203,7 +203,8 @@ impl<'a> Record<'a> {
         &self.permissions
     }
 
-    pub(crate) fn display_flags(&self) -> &[DisplayFlag<'a>] {
+    /// Returns the display flags that the catalog does not list, except ignored ones.
+    pub fn display_flags(&self) -> &[DisplayFlag<'a>] {
         &self.flags.found
     }
 
@@ -234,7 +235,7 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the period in the value of an amount, such as `$1200/yr`.
-    pub(crate) fn stated_period(&self, field: Field) -> Option<Frequency> {
+    pub fn stated_period(&self, field: Field) -> Option<Frequency> {
         number::period(&self.text(field)?)
     }
 

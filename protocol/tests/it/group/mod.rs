@@ -13,8 +13,8 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
+use platbook_protocol::group::state::{Group, GroupResult};
 use platbook_protocol::group::{Claim, GroupChange, GroupSettings, Lease, Offset};
-use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 

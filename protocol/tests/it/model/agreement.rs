@@ -7,10 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use platbook_protocol::agreement::Tenure;
+use platbook_protocol::agreement::calls::Remedy;
+use platbook_protocol::agreement::realign::Evidence;
 use platbook_protocol::coordination::{Answer, Coordination, Step};
-use platbook_protocol::internal::agreement::{Evidence, Remedy, Tenure};
-use platbook_protocol::internal::{Era, RegisterState};
+use platbook_protocol::history::Era;
 use platbook_protocol::read_by_id::{ReadById, ReadStep, Reading};
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;

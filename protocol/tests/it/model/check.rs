@@ -1,6 +1,6 @@
 //! The invariants checked in every state.
 
-use platbook_protocol::internal::agreement::is_stray;
+use platbook_protocol::agreement::is_stray;
 use platbook_protocol::register::{Register, Upsert};
 use platbook_protocol::row::Row;
 use platbook_protocol::rpc::RegisterView;

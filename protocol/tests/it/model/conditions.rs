@@ -6,10 +6,12 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use platbook_protocol::command::Tag;
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, WriteKey};
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::command::Tag;
-use platbook_protocol::internal::{FUTURE_MS, Fences, Lowering, RegisterState};
+use platbook_protocol::correction::{FUTURE_MS, Lowering};
+use platbook_protocol::fences::Fences;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;

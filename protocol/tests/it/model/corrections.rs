@@ -4,7 +4,7 @@
 //! oracle gives if those messages had been sent at the time of the repair.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::Lowering;
+use platbook_protocol::correction::Lowering;
 use platbook_protocol::register::Message;
 
 use super::config::{Config, Mutation, SKEW_MS, delete, upsert};

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::coordination::{Coordination, Step, Verdict};
-use platbook_protocol::internal::command::{Operation, Outcome};
-use platbook_protocol::internal::{
-    DatedWrite, Dating, Losers, Origin, Purpose, Received, RegisterState, Replay, Rule, Trail,
-};
+use platbook_protocol::late::trail::{Losers, Trail};
+use platbook_protocol::late::write::DatedWrite;
+use platbook_protocol::late::{Dating, Origin, Purpose, Received, Replay, Rule};
 use platbook_protocol::op::Body;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
 use platbook_protocol::row::{self, Effect, Row};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};

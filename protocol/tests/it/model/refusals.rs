@@ -7,11 +7,12 @@
 
 use std::collections::HashSet;
 
-use platbook_protocol::internal::command::{Condition, Submission, Tag};
-use platbook_protocol::internal::{
-    Lowering, Misdated, RegisterState, Screening, ShardTimes, StoredRegister,
-};
+use platbook_protocol::command::{Condition, Submission, Tag};
+use platbook_protocol::correction::Lowering;
+use platbook_protocol::future::shard_times::ShardTimes;
+use platbook_protocol::future::{Misdated, Screening, StoredRegister};
 use platbook_protocol::oracle::Oracle;
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admission, Context, Label, Message, Recreate};
 use platbook_protocol::{Revision, TimeMs};
 

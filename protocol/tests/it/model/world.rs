@@ -1,8 +1,8 @@
 //! The model state for one ID: its register, rows, horizons, in-flight deliveries and readers. Each
 //! action is one atomic step of one actor.
 
+use platbook_protocol::command::Condition;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::command::Condition;
 use platbook_protocol::read_by_id::{ReadById, ReadStep};
 use platbook_protocol::register::{Admission, Register};
 use platbook_protocol::row::{self, Row};

@@ -1,10 +1,10 @@
 //! Conditional writes. A revision can be replaced once by a client that read it, regardless of
 //! timestamps.
 
+use platbook_protocol::command::Tag;
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::Lowering;
-use platbook_protocol::internal::command::Tag;
+use platbook_protocol::correction::Lowering;
 use platbook_protocol::register::{
     Admitted, Context, Decision, IF_ABSENT, IF_PRESENT, Label, Message, Recreate, Register, Settled,
 };

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use platbook_listing::internal::deciding_flag;
+use platbook_listing::visibility::deciding_flag;
 use platbook_listing::{Listing, Status, Visibility};
-use platbook_protocol::internal::Standing;
 use platbook_protocol::ordering::SEQUENCED;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{Consistency, ListKind};
 use platbook_protocol::status::Explanation;
+use platbook_protocol::vetting::suspects::Standing;
 use platbook_protocol::{ListingId, Revision, TimeMs, Zip};
 use tokio::time::Instant;
 

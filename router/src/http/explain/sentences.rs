@@ -1,8 +1,8 @@
 //! Words the facts about a listing. The register has already decided, so nothing here does.
 
 use platbook_listing::{HiddenReason, Visibility};
-use platbook_protocol::internal::{Standing, SuspectReason};
 use platbook_protocol::register::Version;
+use platbook_protocol::vetting::suspects::{Standing, SuspectReason};
 use platbook_protocol::{TimeMs, Zip};
 
 use super::{Facts, NamedFlag, Quarantine, Readable, Rejected};
@@ -195,7 +195,7 @@ fn offer(listing: &Readable) -> String {
             format!("It would otherwise be shown as an offer, because its status is {name}.")
         }
         Some(_) => format!("It is an offer because its status is {name}."),
-        None if name == platbook_listing::internal::OFF_THE_MARKET => {
+        None if name == platbook_listing::OFF_THE_MARKET => {
             "It is not an offer because it was absent from an export, and has been taken off the \
              market. It returns with the next file that has it."
                 .into()

@@ -2,9 +2,9 @@
 //!
 //! Routers' clocks differ slightly, so such a write can lose to one that ended before it began.
 
+use platbook_protocol::command::Tag;
 use platbook_protocol::coordination::{Coordination, Verdict};
-use platbook_protocol::internal::DatedWrite;
-use platbook_protocol::internal::command::Tag;
+use platbook_protocol::late::write::DatedWrite;
 use platbook_protocol::register::{Admission, Label, Message};
 use platbook_protocol::{Revision, ShardId};
 

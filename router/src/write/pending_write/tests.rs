@@ -1,6 +1,6 @@
 //! Tests of the state machine for one message.
 
-use platbook_protocol::internal::command::{Condition, Submission};
+use platbook_protocol::command::{Condition, Submission};
 use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::row::{Row, WriteOutcome};
 use platbook_protocol::{Digest, TimeMs, Zip};

@@ -21,8 +21,7 @@ use instant_acme::{
     NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use platbook_http::Client;
-use platbook_server::Clock;
-use platbook_server::internal::durable;
+use platbook_server::{Clock, durable};
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::crypto::ring::sign;
 use rustls::pki_types::PrivateKeyDer;

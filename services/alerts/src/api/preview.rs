@@ -10,7 +10,7 @@ use platbook_api::params::Document;
 use platbook_api::{ApiError, Reader};
 use platbook_client::Event;
 use platbook_client::changes::{self, ChangeOp};
-use platbook_criteria::internal::Background;
+use platbook_criteria::background::Background;
 use platbook_criteria::{Filter, bad};
 use platbook_listing::Date;
 use platbook_protocol::TimeMs;

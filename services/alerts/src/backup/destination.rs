@@ -8,8 +8,7 @@ use std::sync::{Arc, mpsc};
 use anyhow::{Context, Result};
 use futures_util::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt};
-use platbook_storage::Location;
-use platbook_storage::internal::{Mount, upload};
+use platbook_storage::{Location, Mount, upload};
 use tempfile::NamedTempFile;
 use tokio_util::io::ReaderStream;
 

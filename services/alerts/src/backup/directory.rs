@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use tempfile::NamedTempFile;
 
 /// The prefix of an unfinished backup.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use platbook_runtime::internal::Restorable;
+use platbook_runtime::Restorable;
 use platbook_server::blocking::blocking;
 use platbook_server::metrics::Page;
 

@@ -17,7 +17,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use platbook_protocol::internal::FUTURE_MS;
+use platbook_protocol::correction::FUTURE_MS;
 use serde::Deserialize;
 
 use crate::database::outbox::{Email, SENT, SHOWN_MAX, Shown};

@@ -1,6 +1,6 @@
 //! The queue of transitions that await evaluation.
 
-use platbook_protocol::internal::FUTURE_MS;
+use platbook_protocol::correction::FUTURE_MS;
 
 use crate::database::notifications::Match;
 use crate::model::history::News;

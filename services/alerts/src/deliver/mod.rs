@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use lettre::Address;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use tokio::fs;
 
 use self::smtp::{SmtpClient, Transaction};

@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_slip_stays_in_the_queue_until_it_has_stood_for_a_day() {
-        use platbook_listing::internal::SLIP_WAIT_MS;
+        use platbook_listing::price::SLIP_WAIT_MS;
 
         let backend = redb::backends::InMemoryBackend::new();
         let database = redb::Database::builder().create_with_backend(backend).unwrap();

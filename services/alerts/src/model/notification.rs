@@ -4,9 +4,9 @@
 //! only exception is the status itself: a search for active homes learns that one is now pending.
 
 use platbook_criteria::{Filter, status_key};
-pub(crate) use platbook_listing::internal::has_ended;
-use platbook_listing::internal::{is_absent, is_slip};
-use platbook_listing::{Date, Listing, Status};
+pub(crate) use platbook_listing::price::has_ended;
+use platbook_listing::price::is_slip;
+use platbook_listing::{Date, Listing, Status, is_absent};
 use platbook_protocol::{TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 
@@ -252,8 +252,7 @@ mod tests {
     use crate::model::history::Event;
     use crate::model::home::HomeListing;
     use crate::model::profile::Profile;
-    use crate::model::transition::ListingState;
-    use crate::model::transition::Transition;
+    use crate::model::transition::{ListingState, Transition};
 
     /// 2026-06-01.
     const NOW: u64 = 1_780_272_000_000;
@@ -396,7 +395,7 @@ mod tests {
 
     #[test]
     fn a_slip_is_announced_only_if_it_stands_for_a_day() {
-        use platbook_listing::internal::SLIP_WAIT_MS;
+        use platbook_listing::price::SLIP_WAIT_MS;
 
         use crate::model::slip::hold;
 

@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 
 use platbook_criteria::Measure;
-use platbook_listing::internal::History;
+use platbook_listing::history::History;
 use platbook_listing::{Date, Feature, Field, Listing, Mapping, Visibility};
 use platbook_protocol::Zip;
 use serde::{Deserialize, Serialize};

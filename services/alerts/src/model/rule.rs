@@ -5,7 +5,7 @@
 //! The others only reject listings early.
 
 use platbook_criteria::Filter;
-use platbook_criteria::internal::Background;
+use platbook_criteria::background::Background;
 use url::form_urlencoded;
 
 use crate::users::saved::{EventKind, SavedSearch};

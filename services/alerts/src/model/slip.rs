@@ -6,7 +6,7 @@
 //!
 //! An email reads its listings from the store when it is sent, so it must [`undo`] a slip as well.
 
-use platbook_listing::internal::{SLIP_WAIT_MS, is_slip};
+use platbook_listing::price::{SLIP_WAIT_MS, is_slip};
 
 use crate::model::profile::Profile;
 use crate::model::transition::{Transition, WAIT_SECONDS_MAX};

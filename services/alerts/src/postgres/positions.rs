@@ -9,7 +9,8 @@
 
 use anyhow::anyhow;
 use platbook_client::{ShardId, Token};
-use platbook_protocol::internal::{CORRECTION_MS, Marks, marks_of, with_marks};
+use platbook_protocol::correction::CORRECTION_MS;
+use platbook_protocol::history::marks::{Marks, marks_of, with_marks};
 use platbook_protocol::token;
 use platbook_runtime::decode_token;
 use tokio_postgres::Row;
@@ -181,7 +182,7 @@ pub(super) async fn unite(session: &mut Session) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::Seq;
-    use platbook_protocol::internal::Era;
+    use platbook_protocol::history::Era;
     use platbook_protocol::map::ClusterId;
 
     use super::*;

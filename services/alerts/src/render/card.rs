@@ -1,8 +1,9 @@
 //! The text that describes one listing in an email.
 
 use platbook_criteria::Measure;
-use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
-use platbook_listing::{Field, Listing, Market, Price, PriceKind, Status};
+use platbook_listing::{
+    Field, Listing, Market, OFF_THE_MARKET, Price, PriceKind, Status, is_absent,
+};
 use platbook_protocol::TimeMs;
 use serde::Serialize;
 

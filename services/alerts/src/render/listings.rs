@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::body::Bytes;
 use platbook_client::Client;
 use platbook_client::changes::ListingSummary;
-use platbook_criteria::internal::Background;
+use platbook_criteria::background::Background;
 use platbook_listing::{Date, Listing, Status};
 use platbook_protocol::Zip;
 use platbook_server::Clock;

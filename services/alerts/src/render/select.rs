@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use platbook_criteria::Filter;
-use platbook_criteria::internal::Background;
+use platbook_criteria::background::Background;
 use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
 use tokio::time::Instant;

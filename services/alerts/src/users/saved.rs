@@ -2,7 +2,8 @@
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use platbook_api::{ApiError, params};
-use platbook_criteria::internal::{Background, lists};
+use platbook_criteria::background::Background;
+use platbook_criteria::catalog::lists;
 use platbook_criteria::{Filter, bad, value};
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;

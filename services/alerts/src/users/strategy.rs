@@ -2,7 +2,8 @@
 
 use platbook_api::ApiError;
 use platbook_criteria::bad;
-use platbook_criteria::internal::{ActivityFilter, Strategy};
+use platbook_criteria::strategy::Strategy;
+use platbook_criteria::strategy::activity::ActivityFilter;
 use url::form_urlencoded;
 
 const BYTES_MAX: usize = 4_000;

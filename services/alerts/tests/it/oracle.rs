@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use crate::service::{Alerts, client};
 use platbook_chaos_tests::beside::store;
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

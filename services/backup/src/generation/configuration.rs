@@ -14,12 +14,11 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use object_store::ObjectStoreExt;
-use platbook_runtime::internal::Restorable;
+use platbook_runtime::Restorable;
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
 use platbook_server::metrics::Page;
-use platbook_storage::Location;
-use platbook_storage::internal::Mount;
+use platbook_storage::{Location, Mount};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

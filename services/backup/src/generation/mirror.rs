@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
-use platbook_storage::internal::upload;
+use platbook_storage::upload;
 
 use super::Store;
 

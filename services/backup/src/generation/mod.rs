@@ -28,8 +28,7 @@ use futures_util::TryStreamExt;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use platbook_program::output;
-use platbook_storage::Location;
-use platbook_storage::internal::is_outage;
+use platbook_storage::{Location, is_outage};
 use serde_json::json;
 
 use self::choice::{Generation, State};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord, RestoredListing};
-use platbook_protocol::internal::{CORRECTION_MS, Lowering};
+use platbook_protocol::correction::{CORRECTION_MS, Lowering};
 use platbook_protocol::{Slot, TimeMs};
 
 use crate::lines::Record;

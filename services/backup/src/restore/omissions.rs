@@ -4,7 +4,7 @@ use anyhow::Context;
 use platbook_protocol::TimeMs;
 use platbook_protocol::backup::RestoredListing;
 use platbook_server::Clock;
-use platbook_storage::internal::Forgotten;
+use platbook_storage::Forgotten;
 
 use super::RestoreArgs;
 use super::merge::Merged;
@@ -55,7 +55,7 @@ impl Omissions {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::backup::Replay;
-    use platbook_storage::internal::Erasure;
+    use platbook_storage::Erasure;
     use serde_json::value::RawValue;
 
     use super::*;

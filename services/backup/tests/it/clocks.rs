@@ -1,8 +1,8 @@
 //! A backup that ran while most clocks were ahead is complete and restorable after the correction.
 
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::run::Clocks;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Layout, http, wait};
 
 use crate::backup::{Backup, empty_cluster, listings, report, time};

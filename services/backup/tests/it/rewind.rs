@@ -2,8 +2,9 @@
 
 use std::process::Stdio;
 
-use platbook_chaos_tests::internal::TIMEOUT;
-use platbook_chaos_tests::internal::{Machines, Processes};
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, wait};
 
 use crate::backup::{Backup, empty_cluster, report};

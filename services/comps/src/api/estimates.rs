@@ -7,7 +7,7 @@ use axum::extract::State;
 use http::Uri;
 use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
-use platbook_criteria::internal::Terms;
+use platbook_criteria::strategy::terms::Terms;
 use platbook_protocol::listing::{Parsed, minify};
 use platbook_protocol::problem::Code;
 use platbook_valuation::MarketId;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use platbook_criteria::bad;
 use platbook_listing::Date;
 use platbook_protocol::Revision;
-use platbook_valuation::internal::with_unknown_work;
+use platbook_valuation::repair::with_unknown_work;
 use platbook_valuation::{Abstention, Estimate, Facts, Home, Interval, Model, Sale, can_be_bought};
 
 use super::anchor::anchor;

@@ -1,7 +1,7 @@
 //! Builds the adjustment grid, showing only the comparables that the caller may see.
 
 use platbook_listing::Date;
-use platbook_valuation::internal::{gross_adjustment, is_weak};
+use platbook_valuation::confidence::{gross_adjustment, is_weak};
 use platbook_valuation::{Comparable, Estimate, Home, Relation, Sale};
 
 use super::params::View;

@@ -1,6 +1,6 @@
 //! Collects what a strategy starts from. Valuations and rankings share this, so they agree.
 
-use platbook_criteria::internal::{Cost, Inputs};
+use platbook_criteria::strategy::inputs::{Cost, Inputs};
 use platbook_listing::Market;
 use platbook_valuation::{Caveat, Caveats, Facts, Home, HomeType};
 

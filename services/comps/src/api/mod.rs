@@ -38,7 +38,7 @@ use http::Method;
 use platbook_api::ApiError;
 use platbook_api::job::Job;
 use platbook_client::{Client, Error, Event, Token, Versioned};
-use platbook_criteria::internal::{Values, with_filters};
+use platbook_criteria::catalog::{Values, with_filters};
 use platbook_listing::Date;
 use platbook_protocol::problem::Code;
 use platbook_runtime::Monitor;

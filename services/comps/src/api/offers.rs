@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::header;
 use platbook_api::Reader;
-use platbook_criteria::internal::Plan;
-use platbook_program::internal::csv;
+use platbook_criteria::strategy::terms::Plan;
+use platbook_program::csv;
 use serde_json::Value;
 
 use super::forward::Query;

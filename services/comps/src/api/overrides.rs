@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use platbook_criteria::bad;
-use platbook_valuation::internal::with_unknown_work;
+use platbook_valuation::repair::with_unknown_work;
 use platbook_valuation::{Basis, Choice, Estimate, Facts, Home, Identity, Model, Sale};
 
 use super::params::{Params, View};

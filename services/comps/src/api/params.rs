@@ -9,7 +9,7 @@ use http::Method;
 use platbook_api::params::{self, Document};
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::bad;
-use platbook_criteria::internal::lists;
+use platbook_criteria::catalog::lists;
 use platbook_protocol::Zip;
 use serde::de::DeserializeOwned;
 

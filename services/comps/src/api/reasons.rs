@@ -1,7 +1,8 @@
 //! The sentences that explain a valuation.
 
 use platbook_listing::{Date, Field, Listing};
-use platbook_valuation::internal::{Doubt, doubt, unknown_conditions};
+use platbook_valuation::condition::unknown_conditions;
+use platbook_valuation::confidence::{Doubt, doubt};
 use platbook_valuation::{Basis, Caveats, Estimate, Home, Interval, Level, Remarks};
 
 use super::params::View;

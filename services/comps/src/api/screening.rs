@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use platbook_api::Reader;
 use platbook_criteria::bad;
-use platbook_criteria::internal::{
-    Activity, Figures, Fit, Goal, Outcome, Plan, RentSource, Strategy,
-};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_criteria::strategy::outcome::{Figures, Goal, Outcome, RentSource};
+use platbook_criteria::strategy::terms::Plan;
+use platbook_criteria::strategy::{Fit, Strategy};
 use platbook_listing::{HomeIdentity, HomeIndex};
 use platbook_protocol::Zip;
 use platbook_valuation::{Basis, Confidence, MarketId};

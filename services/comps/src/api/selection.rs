@@ -1,7 +1,8 @@
 //! The opportunities that a caller wants and may see.
 
 use platbook_api::Reader;
-use platbook_criteria::internal::{Activity, ActivityFilter, Background};
+use platbook_criteria::background::Background;
+use platbook_criteria::strategy::activity::{Activity, ActivityFilter};
 use platbook_criteria::{Filter, bad};
 use platbook_protocol::Zip;
 use platbook_valuation::{Caveat, Caveats, Confidence, Level};

@@ -17,9 +17,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use platbook_listing::sales::Defect;
-use platbook_program::internal::csv;
+use platbook_program::csv;
 use platbook_program::output::{self, Format};
-use platbook_valuation::internal::{after_repair, backtest_by_period, test_served_models};
+use platbook_valuation::backtest::{backtest_by_period, test_served_models};
+use platbook_valuation::repair::after_repair;
 use platbook_valuation::{Abstention, Choice, Interval, Sale, multi_parcel_sales, zip_baseline};
 
 use self::report::Report;

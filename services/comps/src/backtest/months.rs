@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use platbook_listing::Date;
-use platbook_valuation::internal::{
-    CONTESTS_MAX, Forecast, PriceLevels, Pricing, Record, Repeat, deflated, quick_resales,
-    repeat_sales,
-};
+use platbook_valuation::kriging::Forecast;
+use platbook_valuation::pricing::bidding::CONTESTS_MAX;
+use platbook_valuation::pricing::renovation::PriceLevels;
+use platbook_valuation::pricing::{Pricing, Record};
+use platbook_valuation::repeats::{Repeat, deflated, quick_resales, repeat_sales};
 use platbook_valuation::{Block, BlockId, Market, MarketId, Sale};
 
 use super::Outcome;

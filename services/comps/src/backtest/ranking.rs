@@ -5,7 +5,9 @@
 //! it, at their last asking prices.
 
 use anyhow::{Context, Result, anyhow};
-use platbook_criteria::internal::{Cost, Goal, Inputs, Outcome, Terms, Worth};
+use platbook_criteria::strategy::inputs::{Cost, Inputs, Worth};
+use platbook_criteria::strategy::outcome::{Goal, Outcome};
+use platbook_criteria::strategy::terms::Terms;
 use platbook_program::{output, table};
 use serde::Serialize;
 

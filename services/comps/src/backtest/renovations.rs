@@ -3,7 +3,8 @@
 
 use anyhow::Result;
 use platbook_program::{output, table};
-use platbook_valuation::internal::{Pricing, Renovation};
+use platbook_valuation::pricing::Pricing;
+use platbook_valuation::pricing::renovation::Renovation;
 use serde::Serialize;
 
 use super::months::Month;

@@ -6,7 +6,9 @@ use anyhow::Result;
 use platbook_listing::statistics::median;
 use platbook_program::{output, table};
 use platbook_valuation::Level;
-use platbook_valuation::internal::{Blend, Pricing, Repeat, deflated, repeat_sales, resales};
+use platbook_valuation::blend::{Blend, resales};
+use platbook_valuation::pricing::Pricing;
+use platbook_valuation::repeats::{Repeat, deflated, repeat_sales};
 use serde::Serialize;
 
 use super::Outcome;

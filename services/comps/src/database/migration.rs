@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use platbook_protocol::codec;
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
 use super::edit::Edit;

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use platbook_valuation::internal::{
-    CONTESTS_MAX, Contest, WordCounts, quick_resales, repeat_sales,
-};
+use platbook_valuation::pricing::bidding::{CONTESTS_MAX, Contest};
+use platbook_valuation::remarks::suspicion::WordCounts;
+use platbook_valuation::repeats::{quick_resales, repeat_sales};
 use platbook_valuation::{Block, BlockId, MarketId};
 
 use super::fit::{Evidence, Fit, Stamp};

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use bincode::{Decode, Encode};
 use platbook_protocol::codec;
-use platbook_valuation::internal::{
-    Contest, Models, Parameters, PriceLevels, Pricing, Record, Repeat, WordCounts, WordWeights,
-    deflated, past_estimates,
-};
+use platbook_valuation::model::{Models, Parameters};
+use platbook_valuation::pricing::bidding::Contest;
+use platbook_valuation::pricing::renovation::PriceLevels;
+use platbook_valuation::pricing::{Pricing, Record, past_estimates};
+use platbook_valuation::remarks::suspicion::{WordCounts, WordWeights};
+use platbook_valuation::repeats::{Repeat, deflated};
 use platbook_valuation::{Block, BlockId, MODEL_VERSION, Market, MarketId, Model};
 use serde::{Deserialize, Serialize};
 

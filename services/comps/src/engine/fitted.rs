@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use platbook_valuation::internal::{
-    ChangedSales, Models, Parameters, WordWeights, after_repair, traced,
-};
+use platbook_valuation::model::{Models, Parameters};
+use platbook_valuation::reach::{ChangedSales, traced};
+use platbook_valuation::remarks::suspicion::WordWeights;
+use platbook_valuation::repair::after_repair;
 use platbook_valuation::{Basis, Block, BlockId, Home, Interval, Market, MarketId, Model, Sale};
 
 use super::Opportunity;

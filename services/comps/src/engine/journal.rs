@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platbook_valuation::BlockId;
-use platbook_valuation::internal::{Edit, edited};
+use platbook_valuation::block::edit::{Edit, edited};
 
 use super::fitted::{Blocks, Fitted};
 use crate::row::Prices;

@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use platbook_protocol::codec;
-use platbook_valuation::internal::{ChangedSales, Reach};
+use platbook_valuation::reach::{ChangedSales, Reach};
 use platbook_valuation::{BlockId, Home, Interval};
 
 use crate::flag::Intervals;

@@ -34,7 +34,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 
 use anyhow::Result;
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::follow_time;
+use platbook_protocol::correction::follow_time;
 use platbook_valuation::{Block, BlockId, Identity, MODEL_VERSION, MarketId};
 
 use self::commit::Unflagged;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use anyhow::Result;
-use platbook_criteria::internal::Activity;
+use platbook_criteria::strategy::activity::Activity;
 use platbook_valuation::{Basis, BlockId, Home, MarketId};
 
 use super::memo::Caller;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use platbook_listing::Date;
-use platbook_program::internal::allocator::release_free_pages;
-use platbook_program::internal::background;
+use platbook_program::allocator::release_free_pages;
+use platbook_program::background;
 use platbook_protocol::TimeMs;
 use platbook_valuation::{BlockId, MarketId};
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
-use platbook_valuation::internal::{Edit, edited};
+use platbook_valuation::block::edit::{Edit, edited};
 use platbook_valuation::{BlockId, MarketId, Sale};
 
 use super::schedule::{Arrival, Inflow};

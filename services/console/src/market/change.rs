@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use platbook_listing::Date;
 use platbook_protocol::Zip;
 use platbook_valuation::Sale;
-use platbook_valuation::internal::{Change, PriceIndex};
+use platbook_valuation::index::{Change, PriceIndex};
 use serde::Serialize;
 
 use super::recent::{QUARTER_DAYS, YEAR_DAYS};

@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
 use bincode::{Decode, Encode};
-use platbook_protocol::internal::fingerprint;
 use platbook_protocol::{TimeMs, Zip};
 use platbook_server::blocking::blocking;
 use xxhash_rust::xxh3::xxh3_64;
@@ -125,7 +124,7 @@ impl Directory {
         create(&path)?;
         // The parser's fingerprint includes the release.
         let parts =
-            [fingerprint(&platbook_listing::parser()), platbook_listing::mapping().fingerprint()];
+            [platbook_listing::parser().fingerprint(), platbook_listing::mapping().fingerprint()];
         let model = xxh3_64(parts.map(u64::to_le_bytes).as_flattened());
         // The first write trims, in case earlier processes each wrote too little to do so.
         Ok(Directory { path, model, written: TRIM_INTERVAL_BYTES.into() })

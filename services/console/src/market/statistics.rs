@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use platbook_criteria::Measure;
-use platbook_listing::internal::History;
+use platbook_listing::history::History;
 use platbook_listing::sales::{Closing, Defect, screen};
 use platbook_listing::{Date, HomeIdentity, Listing, Market, PriceKind, Status, TimeOnMarket};
 use platbook_protocol::TimeMs;
-use platbook_valuation::internal::home_type;
+use platbook_valuation::read::home_type;
 use platbook_valuation::{HomeType, Sale};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -73,7 +73,7 @@ impl Row {
             Some(Status::Active) => Stage::Active,
             Some(status) if status.is_under_contract() => Stage::Pending,
             Some(status) if status.is_off_market() => Stage::OffMarket,
-            _ if platbook_listing::internal::is_absent(&listing) => Stage::OffMarket,
+            _ if platbook_listing::is_absent(&listing) => Stage::OffMarket,
             _ => Stage::Other,
         };
         let is_closed = stage == Stage::Closed;

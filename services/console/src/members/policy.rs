@@ -2,7 +2,7 @@
 
 use http::{Method, Uri};
 use platbook_api::params;
-use platbook_criteria::internal::Terms;
+use platbook_criteria::strategy::terms::Terms;
 
 use super::roster::Purpose;
 use crate::shares::{Guest, Shared};

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use platbook_server::internal::durable;
+use platbook_server::durable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

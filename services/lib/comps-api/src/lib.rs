@@ -7,9 +7,5 @@ mod ranking;
 #[expect(missing_docs, reason = "the OpenAPI document of comps describes the fields")]
 mod valuation;
 
-/// What Platbook's own services need. It is not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::ranking::*;
-    pub use crate::valuation::*;
-}
+pub use ranking::*;
+pub use valuation::*;

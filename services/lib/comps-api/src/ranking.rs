@@ -1,6 +1,7 @@
 //! The rankings that comps answers from its own rows, without reading a listing.
 
-use platbook_criteria::internal::{Activity, Outcome};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_criteria::strategy::outcome::Outcome;
 use serde::{Deserialize, Serialize};
 
 use crate::valuation::MarketValue;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
-use platbook_criteria::internal::{Activity, Inputs, Outcome};
+use platbook_criteria::strategy::activity::Activity;
+use platbook_criteria::strategy::inputs::Inputs;
+use platbook_criteria::strategy::outcome::Outcome;
 use platbook_listing::{Price, PriceKind};
-use platbook_program::internal::csv;
+use platbook_program::csv;
 use platbook_valuation::{Basis, Caveat, Confidence, Facts, Level, Relation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

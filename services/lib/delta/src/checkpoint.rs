@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(read(file.clone(), Scope::header()).await.unwrap(), actions[..4]);
         let one = Scope::files(|path| path == "b" || path.ends_with("/0.parquet"));
         assert_eq!(read(file.clone(), one).await.unwrap()[4..], actions[5..6]);
-        let by_size = crate::internal::files_by_size(|_, size| size == i64::MAX - 1);
+        let by_size = Scope::files_by_size(|_, size| size == i64::MAX - 1);
         assert_eq!(read(file.clone(), by_size).await.unwrap()[4..], actions[6..7]);
         let zeros = Bytes::from(vec![0; file.len()]);
         for broken in [file.slice(..file.len() / 2), file.slice(..file.len() - 1), zeros] {

@@ -15,14 +15,3 @@ pub mod reader;
 pub mod scope;
 pub mod snapshot;
 mod upkeep;
-
-/// Items that other Platbook crates need. They are not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    use crate::scope::Scope;
-
-    /// Selects the live files whose path and recorded size satisfy `filter`.
-    pub fn files_by_size(filter: impl Fn(&str, i64) -> bool + Send + Sync + 'static) -> Scope {
-        Scope::by_size(move |path, size| size.is_none_or(|size| filter(path, size)))
-    }
-}

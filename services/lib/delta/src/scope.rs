@@ -34,9 +34,12 @@ impl Scope {
         Scope::by_size(move |path, _| filter(path))
     }
 
-    pub(crate) fn by_size(
-        filter: impl Fn(&str, Option<i64>) -> bool + Send + Sync + 'static,
-    ) -> Scope {
+    /// Selects the live files whose path and recorded size satisfy `filter`.
+    pub fn files_by_size(filter: impl Fn(&str, i64) -> bool + Send + Sync + 'static) -> Scope {
+        Scope::by_size(move |path, size| size.is_none_or(|size| filter(path, size)))
+    }
+
+    fn by_size(filter: impl Fn(&str, Option<i64>) -> bool + Send + Sync + 'static) -> Scope {
         Scope { paths: Some(Arc::new(filter)), ..Scope::header() }
     }
 

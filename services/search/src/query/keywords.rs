@@ -4,8 +4,7 @@
 //! counts, so `pool` finds "two pools" but neither "no pool" nor a listing whose flag is false.
 
 use platbook_criteria::{Measure, key};
-use platbook_listing::internal::OFF_THE_MARKET;
-use platbook_listing::{Feature, Status};
+use platbook_listing::{Feature, OFF_THE_MARKET, Status};
 
 use super::free_text::described;
 use super::lexicon::{COMPONENTS, HOUSE, KEYWORDS, Meaning, QUALIFIERS, SCENERY};

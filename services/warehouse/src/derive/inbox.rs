@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashSet};
 use platbook_delta::action::{Action, Add, Domain};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::{Slot, SlotRange, TimeMs};
-use platbook_storage::internal::Forgotten;
+use platbook_storage::Forgotten;
 use tokio::task::spawn_blocking;
 
 use super::{fetch, orphans};

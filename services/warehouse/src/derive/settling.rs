@@ -50,7 +50,7 @@ pub(super) struct Divided {
 fn has_ended(status: Option<&str>) -> bool {
     use Status::{Canceled, Closed, Delete, Expired, Withdrawn};
     matches!(status.and_then(Status::parse), Some(Closed | Canceled | Delete | Expired | Withdrawn))
-        || status == Some(platbook_listing::internal::OFF_THE_MARKET)
+        || status == Some(platbook_listing::OFF_THE_MARKET)
 }
 
 /// Returns the key of each row's listing.

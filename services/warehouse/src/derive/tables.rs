@@ -12,9 +12,9 @@ use platbook_protocol::SlotRange;
 use super::watermark::{WATERMARK, Watermark};
 use crate::column::{Column, arrow_schema};
 use crate::compact::removed;
+use crate::corrections::{CORRECTIONS_TABLE, correction_columns};
 use crate::error::WarehouseError;
 use crate::fold::SOURCE;
-use crate::internal::{CORRECTIONS_TABLE, correction_columns};
 use crate::table::{Committed, Table};
 use crate::{by_zip, history, market, ranges};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use platbook_input::Record;
 use platbook_source::Source;
-use platbook_source::internal::Completeness;
+use platbook_source::completeness::Completeness;
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -23,12 +23,11 @@ use platbook_program::spill::PARTITIONS;
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
 use platbook_protocol::{ListingId, Revision, TimeMs};
 use platbook_server::Clock;
-use platbook_source::internal::{
-    Completeness, VerbatimArgs, as_listing, check_flags_of, id_prefix,
-};
+use platbook_source::completeness::Completeness;
+use platbook_source::unclear_flags::check_flags_of;
+use platbook_source::verbatim::{VerbatimArgs, as_listing};
 use platbook_source::{Keys, SourceArgs};
-use platbook_storage::Location;
-use platbook_storage::internal::Forgotten;
+use platbook_storage::{Forgotten, Location};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -153,7 +152,7 @@ pub async fn run(mut args: ImportArgs) -> anyhow::Result<()> {
         !MergeState::is_active(table.snapshot()),
         "cannot import while `import-versions` is merging an archive; finish that first"
     );
-    let id_prefix = id_prefix(&source).unwrap_or_default();
+    let id_prefix = source.id_prefix().unwrap_or_default();
     let mut import = Import {
         calendar: Calendar::of(&table)?,
         table,

@@ -18,7 +18,7 @@
 
 use std::collections::HashSet;
 
-use platbook_protocol::internal::{Origin, Received, Replay};
+use platbook_protocol::late::{Origin, Received, Replay};
 use platbook_protocol::{Revision, TimeMs};
 
 use super::fact::{Action, Fact};

@@ -6,7 +6,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, RecordBatch};
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::Origin;
+use platbook_protocol::late::Origin;
 
 use super::record::Record;
 use crate::changes::{CHANGED_AT, EFFECTIVE_AT, ORIGIN, REASON, Reason, digest};

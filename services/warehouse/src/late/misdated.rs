@@ -3,7 +3,7 @@
 //! The store lowers such a time, but the warehouse's row keeps it. Replaying the two messages by
 //! their send times would therefore exchange them.
 
-use platbook_protocol::internal::{Received, Replay};
+use platbook_protocol::late::{Received, Replay};
 
 use super::fact::{Action, Fact};
 use super::record::Record;

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::Received;
+use platbook_protocol::late::Received;
 
 use super::fact::{Action, Fact};
 use super::replay::{Step, modified};

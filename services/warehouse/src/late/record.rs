@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bincode::{Decode, Encode};
 use platbook_client::internal::Late;
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::{LateReport, Received, Rule};
-use platbook_storage::internal::Forgotten;
+use platbook_protocol::late::{LateReport, Received, Rule};
+use platbook_storage::Forgotten;
 
 use super::fact::Fact;
 use crate::changes::digest;

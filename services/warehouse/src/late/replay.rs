@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use platbook_protocol::internal::{Origin, Received, Replay, Rule};
+use platbook_protocol::late::{Origin, Received, Replay, Rule};
 use platbook_protocol::register::{Message, Upsert};
 use platbook_protocol::{Digest, TimeMs};
 

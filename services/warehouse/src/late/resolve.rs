@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use platbook_protocol::internal::{Origin, Received};
+use platbook_protocol::late::{Origin, Received};
 use platbook_protocol::register::Message;
 use platbook_protocol::{Revision, TimeMs};
 

@@ -4,7 +4,7 @@
 //! previous public one, even across a deletion, and can amend the events derived so far.
 
 use bincode::{Decode, Encode};
-use platbook_listing::internal::is_slip;
+use platbook_listing::price::is_slip;
 use platbook_listing::sales::Defect;
 use platbook_listing::{Date, Frequency, Market, Status};
 use platbook_protocol::TimeMs;

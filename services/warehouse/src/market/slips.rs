@@ -4,7 +4,7 @@
 //! Nothing is stored for this. A ZIP in which a price is still in doubt is provisional, so it is
 //! derived again from all of its changes when the day ends.
 
-use platbook_listing::internal::SLIP_WAIT_MS;
+use platbook_listing::price::SLIP_WAIT_MS;
 use platbook_protocol::TimeMs;
 
 use super::version::Change;

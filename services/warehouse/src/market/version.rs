@@ -6,9 +6,11 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrowPrimitiveType, RecordBatch};
 use bincode::{Decode, Encode};
-use platbook_listing::internal::{OFF_THE_MARKET, with_partial_address};
+use platbook_listing::home::with_partial_address;
 use platbook_listing::sales::{Defect, locality};
-use platbook_listing::{Date, Frequency, HomeIdentity, Market, PropertyType, Status};
+use platbook_listing::{
+    Date, Frequency, HomeIdentity, Market, OFF_THE_MARKET, PropertyType, Status,
+};
 use platbook_protocol::TimeMs;
 
 use super::slips::Tenure;

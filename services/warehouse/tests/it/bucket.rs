@@ -1,8 +1,8 @@
 //! Writes tables to an S3-compatible server and reads them with independent readers.
 
 use crate::store::{Warehouse, client, cluster, put, python, s3, succeeded};
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

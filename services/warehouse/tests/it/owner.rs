@@ -4,7 +4,7 @@ use std::path::Path;
 
 use platbook_chaos_tests::authenticated::AuthenticatedStore;
 use platbook_chaos_tests::beside::{program, suggested};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 use platbook_conformance::replace_dir;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use platbook_chaos_tests::beside::{package_file, suggested};
 use platbook_chaos_tests::http::{self, Connection};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, beside};
 use serde_json::Value;
 

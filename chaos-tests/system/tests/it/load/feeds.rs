@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;

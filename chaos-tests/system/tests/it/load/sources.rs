@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{beside, http, wait};
 use platbook_listing::Date;
 use serde_json::{Value, json};

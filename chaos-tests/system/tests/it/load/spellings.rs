@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use platbook_listing::spellings::Sample;
 use platbook_listing::{Market, Status};

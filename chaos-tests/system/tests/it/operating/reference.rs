@@ -65,7 +65,7 @@ fn the_generated_references_are_current() {
 
 #[test]
 fn the_alarms_are_those_of_the_health_rules() {
-    use platbook_health::internal::{alarms_file, alarms_table};
+    use platbook_health::{alarms_file, alarms_table};
     let docs = Path::new(super::DOCS);
     let guide = fs::read_to_string(docs.join("operating.md")).expect("the guide");
     let page = fs::read_to_string(docs.join("reference/alarms.md")).expect("the reference");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::store;
-use platbook_criteria::internal::{Values, with_filters};
+use platbook_criteria::catalog::{Values, with_filters};
 use platbook_criteria::{MAY_REPEAT, Measure};
 
 use crate::service::{Alerts, client, home, python, script};

@@ -1,7 +1,8 @@
 //! The store's disks return to an earlier state while the position is divided among replicas.
 
 use platbook_chaos_tests::beside::store;
-use platbook_chaos_tests::internal::{Machines, Processes};
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
 
 use crate::service::postgres::Postgres;
 use crate::service::{Alerts, client, home};

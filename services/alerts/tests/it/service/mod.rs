@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::package_path;
-use platbook_chaos_tests::beside::{self, program};
-pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::beside::{self, package_path, program};
+pub(crate) use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use platbook_client::Client;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 
 use crate::backup::{Backup, empty_cluster, listings, report};

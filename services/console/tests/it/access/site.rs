@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use platbook_chaos_tests::beside::program;
-pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
+pub(crate) use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, cluster, wait};
 use platbook_http::{Client, StreamingBody};
 use platbook_server::access::crypto;

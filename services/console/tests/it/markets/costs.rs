@@ -1,7 +1,7 @@
 //! Counts the router's work. Every check of a ZIP's version is one request for the ZIP.
 
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
+use platbook_chaos_tests::wait::TIMEOUT;
 use serde_json::{Value, json};
 
 use super::site::{Console, Reads, Site, ZIPS, home};

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use futures_util::future::join_all;
-use platbook_chaos_tests::internal::{Machines, Processes, TIMEOUT};
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside};
 use platbook_client::Client;
 use platbook_listing::Date;

@@ -13,8 +13,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use platbook_chaos_tests::beside::{package_path, program, suggested};
-use platbook_chaos_tests::internal::TIMEOUT;
-use platbook_chaos_tests::internal::{Machines, Processes};
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, beside, wait};
 use platbook_client::Client;
 use platbook_kafka::broker::{Producer, TopicArgs, last_messages};

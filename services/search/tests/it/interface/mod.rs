@@ -6,8 +6,8 @@ mod typed;
 
 use crate::service::{Service, client};
 use platbook_chaos_tests::beside::store;
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{http, wait};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::{package_path, package_text, program, store};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::{Value, json};
 

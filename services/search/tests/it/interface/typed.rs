@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::store;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use platbook_http::encode;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use platbook_chaos_tests::beside::{self, program};
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use platbook_client::Client;
 use platbook_protocol::problem::Problem;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use platbook_storage::internal::Erasure;
+use platbook_storage::corrections::Erasure;
 
 use super::store::{Sent, Store};
 use super::*;
 use crate::lookup::Locator;
-use crate::{cutover, internal, late, stored};
+use crate::{corrections, cutover, late, stored};
 
 const START: &str = "2024-01-25";
 pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
@@ -396,7 +396,7 @@ async fn a_report_waits_for_the_rows_that_it_has_overtaken() {
     warehouse.read_reports(&mut std::mem::take(&mut store.reports)).await;
     for (rows, day) in [(0, 0), (2, 3)] {
         assert_eq!(warehouse.derive().await.rows, rows);
-        let complete = internal::complete_until(&warehouse.open(CORRECTIONS_TABLE).await);
+        let complete = corrections::complete_until(&warehouse.open(CORRECTIONS_TABLE).await);
         assert_eq!(complete, Some(TimeMs(start() + day * DAY_MS)));
         warehouse.catch_up(store).await;
     }
@@ -416,8 +416,11 @@ async fn a_round_is_complete_only_once_every_table_has_it() {
         let corrections = warehouse.open(CORRECTIONS_TABLE).await;
         let is_published = commits == LOGS.len();
         let days = if is_published { 3 } else { 0 };
-        assert_eq!(internal::complete_until(&corrections), Some(TimeMs(start() + days * DAY_MS)));
-        let freshness = internal::published(&changes, Some(&corrections)).unwrap();
+        assert_eq!(
+            corrections::complete_until(&corrections),
+            Some(TimeMs(start() + days * DAY_MS))
+        );
+        let freshness = corrections::published(&changes, Some(&corrections)).unwrap();
         assert_eq!(freshness.is_current, is_published);
     }
 }

@@ -1,6 +1,6 @@
 //! A version that was published out of order takes its place in the provider's order.
 
-use platbook_storage::internal::Erasure;
+use platbook_storage::Erasure;
 
 use super::late::{DAY_MS, Script, home, offer, start};
 use super::store::Sent;

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use platbook_protocol::internal::{
-    Dating, Losers, Origin, Purpose, Received, RegisterState, Rule, Trail,
-};
+use platbook_protocol::late::trail::{Losers, Trail};
+use platbook_protocol::late::{Dating, Origin, Purpose, Received, Rule};
+use platbook_protocol::register::state::RegisterState;
 use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, Revision, Zip};
 use xxhash_rust::xxh3::xxh3_128;

@@ -15,7 +15,7 @@ use platbook_delta::action::Action;
 use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::TimeMs;
-use platbook_storage::internal::Forgotten;
+use platbook_storage::Forgotten;
 use serde::Serialize;
 
 use super::area::{Area, Plan};

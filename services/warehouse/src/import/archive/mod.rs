@@ -41,7 +41,8 @@ use platbook_delta::scope::Scope;
 use platbook_program::output;
 use platbook_protocol::SlotRange;
 use platbook_server::Clock;
-use platbook_source::internal::{VerbatimArgs, id_prefix, keep_dates};
+use platbook_source::dating::keep_dates;
+use platbook_source::verbatim::VerbatimArgs;
 use platbook_source::{Keys, Source, SourceArgs};
 use platbook_storage::Location;
 use serde::Serialize;
@@ -162,7 +163,7 @@ pub(crate) async fn run(mut args: VersionsArgs) -> anyhow::Result<()> {
     let mut source = args.source.open(Keys::Required)?;
     keep_dates(&mut source);
     let files = files::list(&args.files).await?;
-    let name = files::archive_name(&files, id_prefix(&source).unwrap_or_default(), part);
+    let name = files::archive_name(&files, source.id_prefix().unwrap_or_default(), part);
     let directory =
         if let Location::Directory(path) = &args.at { Some(path.clone()) } else { None };
     let area = Area { storage: args.at.open_or_create().await?, directory };

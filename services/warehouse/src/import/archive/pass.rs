@@ -14,7 +14,7 @@ use object_store::path::Path;
 use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
 use platbook_protocol::{Revision, TimeMs, codec};
-use platbook_storage::internal::Forgotten;
+use platbook_storage::Forgotten;
 use serde::Serialize;
 
 use super::Pace;

@@ -6,11 +6,12 @@ use anyhow::Context;
 use platbook_input::Record;
 use platbook_listing::Field;
 use platbook_protocol::TimeMs;
-use platbook_protocol::internal::{Sketch, sketch_of, with_sketcher};
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
+use platbook_protocol::vetting::sketch::Sketch;
 use platbook_source::Source;
-use platbook_source::internal::{check_flags_of, is_verbatim};
-use platbook_storage::internal::Forgotten;
+use platbook_source::unclear_flags::check_flags_of;
+use platbook_source::verbatim::is_verbatim;
+use platbook_storage::Forgotten;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -74,7 +75,7 @@ impl<'a> Reader<'a> {
         forgotten.load(&**changes.storage()).await?;
         Ok(Reader {
             source,
-            parser: with_sketcher(platbook_listing::parser(), platbook_listing::internal::sketch),
+            parser: platbook_listing::parser().with_sketcher(platbook_listing::sketch::sketch),
             calendar: Calendar::of(changes)?,
             now: changes.clock().wall(),
             forgotten,
@@ -171,7 +172,7 @@ impl<'a> Reader<'a> {
             is_overridden: order.modified.is_some(),
             sequence: order.sequence,
             content: listing.map(content),
-            sketch: listing.and_then(sketch_of).map(Sketch::to_bytes),
+            sketch: listing.and_then(|listing| listing.sketch).map(Sketch::to_bytes),
         };
         Ok((parsed, message))
     }

@@ -3,7 +3,7 @@
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{beside, http, wait};
 use platbook_client::Client;
 use platbook_program::output;

@@ -3,7 +3,7 @@
 use std::process::{Child, Command, Stdio};
 
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::internal::TIMEOUT;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{http, wait};
 
 use super::{python, succeeded};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_valuation::internal::{Models, Parameters};
+use platbook_valuation::model::{Models, Parameters};
 use platbook_valuation::{Accuracy, Block, BlockId, Market, Sale};
 
 use super::*;

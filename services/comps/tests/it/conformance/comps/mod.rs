@@ -14,8 +14,8 @@ use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::{self, program};
-use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
+use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;

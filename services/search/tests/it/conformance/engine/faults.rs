@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use platbook_chaos_tests::beside::{program, store};
-pub(super) use platbook_chaos_tests::internal::TIMEOUT;
-use platbook_chaos_tests::internal::{Machines, Processes};
 use platbook_chaos_tests::operator::now_ms;
+use platbook_chaos_tests::rewind::Machines;
+use platbook_chaos_tests::rewind::processes::Processes;
+pub(super) use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Scrape, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;

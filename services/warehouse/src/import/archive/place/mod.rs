@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use platbook_protocol::internal::Sketch;
 use platbook_protocol::register::Version;
+use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 
 use super::staged::{Content, Item, Message, Position, Stored, StoredOp};
