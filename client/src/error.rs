@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_parser::JsonError;
 use platbook_protocol::id::BadListingId;
-use platbook_protocol::listing::JsonError;
 use platbook_protocol::zip::BadZip;
 
 use crate::problem::Problem;

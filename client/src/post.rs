@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures_core::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use platbook_parser::Zone;
+use platbook_parser::forward::FORWARD_PATH;
 use platbook_protocol::TimeMs;
-use platbook_protocol::forward::FORWARD_PATH;
-use platbook_protocol::listing::Zone;
 
 use crate::answer::{BulkAnswer, BulkResponseWithWarnings};
 use crate::client::{Client, NDJSON};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use platbook_protocol::listing::Zone;
+use platbook_parser::Zone;
 use platbook_protocol::{ListingId, Revision, TimeMs};
 
 use crate::clock;

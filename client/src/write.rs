@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_core::future::BoxFuture;
 use http::header::{CONTENT_TYPE, IF_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use platbook_protocol::listing::Zone;
+use platbook_parser::Zone;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{Revision, TimeMs};
 use serde::Deserialize;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use platbook_protocol::listing::FieldMap;
+use platbook_parser::FieldMap;
 use platbook_server::Limits;
 use platbook_tls::Source;
 use serde::Deserialize;

@@ -78,7 +78,7 @@ pub enum IngestError {
     Client(#[from] platbook_client::ArgumentError),
     /// The field mapping contains an invalid JSON pointer.
     #[error(transparent)]
-    Fields(#[from] platbook_protocol::listing::FieldMapError),
+    Fields(#[from] platbook_parser::FieldMapError),
     /// A pipeline stage exited on its own, which indicates a bug.
     #[error("an ingester stage exited unexpectedly")]
     StageEnded,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::OnceLock;
 
-use platbook_protocol::listing::Parser;
+use platbook_parser::Parser;
 
 use crate::{Listing, Mapping, MappingError};
 

@@ -44,10 +44,10 @@ pub use events::TimeOnMarket;
 pub use feature::Feature;
 pub use home::{HomeIdentity, HomeIndex};
 pub use listing::Listing;
-pub use platbook_protocol::listing::model::absence::{ABSENT_SINCE, OFF_THE_MARKET, is_absent};
-pub use platbook_protocol::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
-pub use platbook_protocol::listing::model::value::words;
-pub use platbook_protocol::listing::model::{
+pub use platbook_parser::model::absence::{ABSENT_SINCE, OFF_THE_MARKET, is_absent};
+pub use platbook_parser::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
+pub use platbook_parser::model::value::words;
+pub use platbook_parser::model::{
     Access, Date, Field, Frequency, Kind, Mapping, MappingError, Market, PropertyType, Record,
     Status, json, names, value,
 };

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use zstd::zstd_safe::{CCtx, CParameter, DCtx, DDict, compress_bound, get_error_name};
 
-use crate::listing::LISTING_BYTES_MAX;
+use crate::LISTING_BYTES_MAX;
 
 /// Size of the header that precedes the zstd frame.
 pub const FRAME_HEAD_BYTES: usize = 9;

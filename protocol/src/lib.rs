@@ -13,7 +13,7 @@
 //!    `agreement`: the comparison of rows with their registers.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
 //!    and split history. `replication`: whether every replica votes and is current.
-//! 6. [`listing`], [`frame`]: JSON parsing and compression. `forward`: the ingester's batches.
+//! 6. [`frame`], [`summary`]: a compressed listing, and the values that filters match.
 //! 7. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
 //!    formats. `history`: how a position is recognised after a rewind.
 //! 8. [`group`], [`backup`]: consumer groups, and the export and import of ordering state.
@@ -36,7 +36,6 @@ pub mod coordination;
 pub mod correction;
 pub mod fences;
 pub mod follow;
-pub mod forward;
 pub mod frame;
 pub mod future;
 pub mod group;
@@ -45,7 +44,6 @@ pub mod id;
 pub mod late;
 pub mod level;
 pub mod lineage;
-pub mod listing;
 pub mod loopback;
 pub mod map;
 pub mod mapped;
@@ -66,6 +64,7 @@ pub mod row;
 pub mod rpc;
 pub mod slot;
 pub mod status;
+pub mod summary;
 pub mod time;
 pub mod token;
 pub mod trace;
@@ -76,3 +75,6 @@ pub mod zip;
 pub use id::{Digest, ListingId, NodeId, ReplicaId, Revision, Seq, ShardId, TimeMs};
 pub use slot::{Slot, SlotRange};
 pub use zip::Zip;
+
+/// Largest listing, as sent, in bytes.
+pub const LISTING_BYTES_MAX: usize = 1 << 20;

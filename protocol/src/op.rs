@@ -11,10 +11,9 @@ use crate::codec::{self, CodecError};
 use crate::command_codec::operation::decode_released;
 use crate::coordination::Verdict;
 use crate::group::OffsetOutcome;
-use crate::listing::LISTING_BYTES_MAX;
 use crate::register::{Admission, Admitted, Label, Recreate, Settled};
 use crate::row::WriteOutcome;
-use crate::{Digest, Revision, TimeMs, Zip};
+use crate::{Digest, LISTING_BYTES_MAX, Revision, TimeMs, Zip};
 
 /// Maximum operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;

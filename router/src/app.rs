@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use platbook_protocol::level::Level;
 
-use platbook_protocol::listing::Parser;
-use platbook_protocol::listing::model::Mapping;
+use platbook_parser::Parser;
+use platbook_parser::model::Mapping;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::{ShardId, TimeMs};
 use platbook_server::blocking::CpuPool;

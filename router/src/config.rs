@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use platbook_protocol::listing::{FieldMap, Zone};
+use platbook_parser::{FieldMap, Zone};
 use platbook_tls::Source;
 use serde::Deserialize;
 

@@ -23,7 +23,7 @@ pub enum RouterError {
     },
     /// The field mapping is invalid.
     #[error(transparent)]
-    Fields(#[from] platbook_protocol::listing::FieldMapError),
+    Fields(#[from] platbook_parser::FieldMapError),
     /// The certificates or the access file could not be loaded.
     #[error(transparent)]
     Access(#[from] AccessError),

@@ -1,7 +1,7 @@
 //! Fuzzing entry points for the router's query parsers.
 
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
-use platbook_protocol::forward::decode_forwarded;
+use platbook_parser::forward::decode_forwarded;
 
 use crate::changes::query::ChangesQuery;
 use crate::groups::access::UNRESTRICTED;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::listing::WarningKind;
+use platbook_parser::WarningKind;
 use platbook_server::metrics::{Counter, Gauge, Histogram, Page};
 
 use crate::withheld::Withheld;

@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, Uri};
 pub(crate) use platbook_api::params::{
     Document, Segment, Segments, decode, listing_id, number, object as object_with, text, zip,
 };
-use platbook_protocol::listing::model::{Status, names};
+use platbook_parser::model::{Status, names};
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
 use tokio::time::Instant;

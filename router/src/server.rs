@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use platbook_protocol::listing::model::Mapping;
+use platbook_parser::model::Mapping;
 use platbook_server::{Capacity, Clock, Http2Limits, SecurityFlags};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use platbook_protocol::listing::minify;
+use platbook_parser::minify;
 use platbook_protocol::{ListingId, TimeMs};
 
 use crate::clock;
@@ -102,7 +102,7 @@ impl fmt::Debug for Message {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::{Parsed, Parser};
+    use platbook_parser::{Parsed, Parser};
 
     use super::*;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
 use platbook_protocol::late::stream::{LateEvent, Note, split_record};
-use platbook_protocol::listing::Summary;
 use platbook_protocol::records::{Record, RecordChange, RecordOp, RecordPassage, RecordReason};
+use platbook_protocol::summary::Summary;
 use platbook_protocol::{ListingId, Zip};
 
 use super::event::{Change, ChangeOp, FilterTransition, Late, ListingSummary};

@@ -1,7 +1,7 @@
 //! The events of a change stream.
 
 use platbook_protocol::late::{LateReport, Origin, Rule};
-use platbook_protocol::listing::Summary;
+use platbook_protocol::summary::Summary;
 use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use platbook_protocol::listing::Summary;
 use platbook_protocol::records::Record;
+use platbook_protocol::summary::Summary;
 use platbook_protocol::{ListingId, Revision};
 
 use super::ZipListings;

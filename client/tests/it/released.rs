@@ -30,8 +30,8 @@ use platbook_client::{
     Event, Listing, ListingId, Message, Outcome, Problem, Revision, Seq, ShardId, TimeMs, Token,
     Unknown, Versioned, Write, WriteError, Written, Zip, ZipListings, ZipQuery,
 };
+use platbook_parser::JsonError;
 use platbook_protocol::id::BadListingId;
-use platbook_protocol::listing::JsonError;
 use platbook_protocol::problem::Code;
 use platbook_protocol::zip::BadZip;
 use serde::Serialize;
@@ -86,8 +86,9 @@ fn types_implement_what_services_rely_on() {
 
 #[test]
 fn types_are_found_in_their_modules_and_at_the_top() {
-    use platbook_client::{builder, bulk, changes, client, error, listing, problem, token};
-    use platbook_client::{write, zip};
+    use platbook_client::{
+        builder, bulk, changes, client, error, listing, problem, token, write, zip,
+    };
     trait Is<T> {}
     impl<T> Is<T> for T {}
     implement!(Client => Is<client::Client>);

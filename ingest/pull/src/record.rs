@@ -1,8 +1,8 @@
 //! The records and pages of an OData response. This module performs no I/O.
 
 use platbook_listing::{json, value};
+use platbook_parser::parse_time;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::parse_time;
 
 /// The longest key. The store's IDs are no longer.
 const KEY_BYTES_MAX: usize = 255;

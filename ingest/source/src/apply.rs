@@ -7,8 +7,8 @@ use bytes::Bytes;
 use platbook_input::BadRecord;
 use platbook_listing::names::{is_any, same};
 use platbook_listing::{Field, Kind, Record};
-use platbook_protocol::listing::operation::{Marker, Operation};
-use platbook_protocol::listing::unavailable::is_unavailable;
+use platbook_parser::operation::{Marker, Operation};
+use platbook_parser::unavailable::is_unavailable;
 
 use crate::convert::{Rule, alone};
 use crate::events::{Request, is_display_flag, unknown_operation};
@@ -443,7 +443,7 @@ impl SourceMapping {
             for (name, raw) in object.0 {
                 let is_empty = raw == "null"
                     || name.starts_with('@')
-                    || platbook_protocol::listing::bookkeeping::is_bookkeeping(&name, raw)
+                    || platbook_parser::bookkeeping::is_bookkeeping(&name, raw)
                     || is_any(&name, "ModificationTimestamp|ListingKeyNumeric|ListingId|id")
                     || modified.is_some_and(|modified| same(modified.name(), &name));
                 if keys.iter().flatten().any(|key| std::ptr::eq(*key, raw))

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use platbook_input::BadRecord;
 use platbook_listing::{json, value};
-use platbook_protocol::listing::operation::{Marker, Operation};
+use platbook_parser::operation::{Marker, Operation};
 use toml::Value;
 
 use crate::apply::interpret;

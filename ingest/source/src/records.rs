@@ -13,8 +13,8 @@ use anyhow::{Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use platbook_input::{Input, ReadError, Reader, Record, ShapeError};
 use platbook_listing::{Field, Listing};
-use platbook_protocol::listing::ListingError;
-use platbook_protocol::listing::operation::KNOWN_OPERATION;
+use platbook_parser::ListingError;
+use platbook_parser::operation::KNOWN_OPERATION;
 
 use crate::apply::{View, id_name};
 use crate::check::{Check, Claim, Context, Contradiction, Findings, Gate, listing_in};

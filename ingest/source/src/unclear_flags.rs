@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use platbook_listing::{Record, mapping};
-use platbook_protocol::listing::Parsed;
+use platbook_parser::Parsed;
 
 use crate::Source;
 use crate::display::entry;
@@ -41,7 +41,7 @@ impl Unclear {
             return;
         }
         thread_local! {
-            static PARSER: platbook_protocol::listing::Parser =
+            static PARSER: platbook_parser::Parser =
                 platbook_listing::parser().without_summaries();
         }
         let body = match PARSER.with(|parser| parser.message(message)) {

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use platbook_input::BadRecord;
-use platbook_protocol::listing::{Listing, Parsed, Parser};
+use platbook_parser::{Listing, Parsed, Parser};
 use serde::de::IgnoredAny;
 
 use crate::{Source, SourceArgs};

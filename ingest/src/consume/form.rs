@@ -8,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use platbook_client::answer::BulkAnswer;
-use platbook_protocol::forward::{Forwarded, ListingDigest, QueueOrder};
-use platbook_protocol::listing::Parser;
+use platbook_parser::Parser;
+use platbook_parser::forward::{Forwarded, ListingDigest, QueueOrder};
 use tokio::time::Instant;
 use tracing::info;
 

@@ -1,7 +1,7 @@
 //! The fuzz target of the ingester: a queue response, or the body of a message.
 
+use platbook_parser::Parser;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::Parser;
 
 use super::message::{self, Content};
 use crate::queue::{Received, check_against_serde};

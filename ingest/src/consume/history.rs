@@ -18,7 +18,7 @@ use platbook_client::error::chain;
 use platbook_client::{Client, Error, ListingId};
 use platbook_listing::history::{with_history, without_history};
 use platbook_listing::read;
-use platbook_protocol::listing::{Listing, Parsed, Parser};
+use platbook_parser::{Listing, Parsed, Parser};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use platbook_client::{ArgumentError, Client, ClientBuilder};
-use platbook_protocol::listing::{ListingError, Parser};
+use platbook_parser::{ListingError, Parser};
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use platbook_source::SourceMapping;
 use platbook_watch::{Awaited, Hold, Watch, queue_source};

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use platbook_input::{BadRecord, Shape};
-use platbook_protocol::listing::operation::KNOWN_OPERATION;
-use platbook_protocol::listing::unavailable::UNCHANGED_VALUE;
-use platbook_protocol::listing::{ListingError, Parsed, Parser};
+use platbook_parser::operation::KNOWN_OPERATION;
+use platbook_parser::unavailable::UNCHANGED_VALUE;
+use platbook_parser::{ListingError, Parsed, Parser};
 use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_source::SourceMapping;
 

@@ -5,9 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
 use platbook_input::{Input, Options};
+use platbook_parser::forward::QueueOrder;
+use platbook_parser::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::TimeMs;
-use platbook_protocol::forward::QueueOrder;
-use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::problem::Code;
 
 use super::form::Form;

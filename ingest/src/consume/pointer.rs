@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use platbook_protocol::listing::ListingError;
+use platbook_parser::ListingError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;

@@ -1,7 +1,7 @@
 //! Fetches the object of a quarantined pointer again, for `quarantine retry`.
 
 use bytes::Bytes;
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_parser::{Parsed, Parser};
 use platbook_server::Clock;
 
 use super::message;

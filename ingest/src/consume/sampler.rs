@@ -2,7 +2,7 @@
 
 use platbook_client::answer::BulkAnswer;
 use platbook_listing::history::without_history;
-use platbook_protocol::listing::Parsed;
+use platbook_parser::Parsed;
 use platbook_watch::Effect;
 
 use super::form::Form;

@@ -15,7 +15,7 @@ use http::{Request, Response};
 use platbook_aws::Identity;
 use platbook_client::error::chain;
 use platbook_http::{Client, ErrorKind, Limits, encode};
-use platbook_protocol::listing::MESSAGE_BYTES_MAX;
+use platbook_parser::MESSAGE_BYTES_MAX;
 use platbook_server::Clock;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;

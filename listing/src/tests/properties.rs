@@ -1,6 +1,7 @@
 //! Seeded property tests.
 
-use platbook_protocol::listing::{Parsed, Summary};
+use platbook_parser::Parsed;
+use platbook_protocol::summary::Summary;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;

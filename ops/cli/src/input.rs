@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use platbook_input::{BadRecord, Shape};
-use platbook_protocol::listing::Zone;
+use platbook_parser::Zone;
 use platbook_source::completeness::{Completeness, has_fixed_columns};
 use platbook_source::unclear_flags::{check_flags_ahead, check_flags_of};
 use platbook_source::verbatim::{VerbatimArgs, is_verbatim};

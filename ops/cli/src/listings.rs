@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written};
-use platbook_protocol::listing::{Parsed, Parser, WarningKind};
+use platbook_parser::{Parsed, Parser, WarningKind};
 use platbook_source::Keys;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Recognizes the files that Platbook itself writes: exports and undo files.
 
 use bytes::Bytes;
+use platbook_parser::Parser;
 use platbook_protocol::ListingId;
-use platbook_protocol::listing::Parser;
 use platbook_source::verbatim::as_listing;
 use serde::Deserialize;
 use serde::de::IgnoredAny;

@@ -9,7 +9,7 @@ use platbook_http::SecretUrl;
 use platbook_ingest::{Action, IngestConfig, Ingester, Policy, SendConfig, ServeConfig, feed};
 use platbook_listing::mapping;
 use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning, run_tuned};
-use platbook_protocol::listing::Zone;
+use platbook_parser::Zone;
 use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
 use platbook_server::Clock;

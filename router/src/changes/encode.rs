@@ -6,8 +6,8 @@ use std::sync::Arc;
 use platbook_protocol::follow::{ChangeKind, FollowMessage};
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameError, FrameHead};
 use platbook_protocol::late::stream::{Note, push_noted_record};
-use platbook_protocol::listing::Summary;
 use platbook_protocol::records::{self, Record};
+use platbook_protocol::summary::Summary;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 use serde::Serialize;
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use http::{HeaderMap, header};
+use platbook_parser::parse_time;
 use platbook_protocol::follow::FOLLOW_ZIPS_MAX;
 use platbook_protocol::late::LATE_PREFERENCE;
-use platbook_protocol::listing::{Matcher, parse_time};
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Filter;
+use platbook_protocol::summary::Matcher;
 use platbook_protocol::{ShardId, TimeMs, Zip, records};
 
 use super::encode::Format;

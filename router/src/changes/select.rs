@@ -1,8 +1,8 @@
 //! Decides from listing summaries which changes a consumer receives. Performs no I/O.
 
 use platbook_protocol::follow::{ChangeKind, FollowMessage};
-use platbook_protocol::listing::Matcher;
 use platbook_protocol::rpc::Filter;
+use platbook_protocol::summary::Matcher;
 
 /// The filter of a reader.
 pub(crate) struct Selection {
@@ -96,8 +96,8 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::Summary;
     use platbook_protocol::op::Body;
+    use platbook_protocol::summary::Summary;
     use platbook_protocol::{Revision, Seq, TimeMs, Zip};
 
     use super::*;

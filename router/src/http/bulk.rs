@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
 use platbook_input::{BadRecord, Input, Options, Shape, ShapeError};
-use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Warning, Zone};
+use platbook_parser::{ListingError, MESSAGE_BYTES_MAX, Warning, Zone};
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::Message;
 use platbook_protocol::vetting::{Policy, REPLACE_PREFERENCE};

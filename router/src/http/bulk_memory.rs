@@ -10,7 +10,7 @@
 //! collects its batches in the workspace and writes them one at a time. Every wait has a timeout.
 
 use platbook_input::Input;
-use platbook_protocol::listing::MESSAGE_BYTES_MAX;
+use platbook_parser::MESSAGE_BYTES_MAX;
 
 use super::body::{Reservation, out_of_memory};
 use crate::problem::ApiError;

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
-use platbook_protocol::forward::{Forwarded, decode_forwarded};
+use platbook_parser::forward::{Forwarded, decode_forwarded};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::vetting::Policy;

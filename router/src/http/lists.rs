@@ -8,14 +8,14 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use platbook_parser::MESSAGE_BYTES_MAX;
 use platbook_protocol::command::Operation;
-use platbook_protocol::listing::{LISTING_BYTES_MAX, MESSAGE_BYTES_MAX};
 use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, MAPPED_PREFERENCE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{ListKind, QuarantineRecord};
 use platbook_protocol::vetting::Policy;
 use platbook_protocol::vetting::suspects::SuspectReason;
-use platbook_protocol::{TimeMs, codec};
+use platbook_protocol::{LISTING_BYTES_MAX, TimeMs, codec};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

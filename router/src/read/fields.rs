@@ -1,6 +1,6 @@
 //! Projects a listing to selected top-level fields without building a JSON tree.
 
-use platbook_protocol::listing::outline::for_each_field;
+use platbook_parser::outline::for_each_field;
 
 /// Field names in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

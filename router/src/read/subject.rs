@@ -3,9 +3,9 @@
 //! Most such messages do not parse, so the ID is also searched for in the text. The result is a
 //! hint for administrators and never decides a write.
 
+use platbook_parser::model::names;
+use platbook_parser::{Parsed, Parser};
 use platbook_protocol::ListingId;
-use platbook_protocol::listing::model::names;
-use platbook_protocol::listing::{Parsed, Parser};
 use serde_json::Value;
 
 /// Returns the ID of the listing that `message` names, if it can be read.

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use platbook_protocol::listing::Summary;
+use platbook_protocol::summary::Summary;
 use serde::Serialize;
 
 use super::scan::ScannedRow;

@@ -1,11 +1,11 @@
 //! A message to write, and how it is to be admitted.
 
 use bytes::Bytes;
+use platbook_parser::Prepared;
 use platbook_protocol::Revision;
 use platbook_protocol::command::Condition;
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::level::Level;
-use platbook_protocol::listing::Prepared;
 use platbook_protocol::register::Message;
 use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::vetting::{Policy, Vetting};

@@ -8,12 +8,12 @@
 mod reordering;
 
 use bytes::Bytes;
+use platbook_parser::{Prepared, PreparedBody};
 use platbook_protocol::agreement::calls::Doubted;
 use platbook_protocol::command::{Operation, Outcome, Tag};
 use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer, Verdict};
 use platbook_protocol::late::write::DatedWrite;
 use platbook_protocol::late::{Dating, Purpose, Received};
-use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{Admission, Decision, Label, Message};
 use platbook_protocol::rpc::RowView;

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use platbook_protocol::forward::{ListingDigest, QueueOrder};
-use platbook_protocol::frame::{Compressor, Dictionary};
-use platbook_protocol::history::calls::DictionaryName;
-use platbook_protocol::listing::{
+use platbook_parser::forward::{ListingDigest, QueueOrder};
+use platbook_parser::{
     Clocks, Listing, ListingError, Order, Parsed, Parser, Prepared, PreparedBody, Warning,
     WarningKind, Zone,
 };
+use platbook_protocol::frame::{Compressor, Dictionary};
+use platbook_protocol::history::calls::DictionaryName;
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{Message, Upsert};
 use platbook_protocol::vetting::sketch::Sketch;

@@ -1,6 +1,6 @@
 //! The warnings of a request, about fields that the store cannot interpret: counts and examples.
 
-use platbook_protocol::listing::{Warning, WarningKind};
+use platbook_parser::{Warning, WarningKind};
 use serde_json::{Map, Value, json};
 
 /// Maximum number of warnings listed individually per request.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::listing::Matcher;
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::op::{Op, OpOutcome};
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::register::{Context, Recreate, Register, Suspicion};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::{QuarantineRecord, RegisterView, RowView, Scan, ZipState, scan};
+use platbook_protocol::summary::Matcher;
 use platbook_protocol::{NodeId, Revision, Seq, ShardId, Slot, TimeMs, Zip, codec};
 use platbook_server::Clock;
 

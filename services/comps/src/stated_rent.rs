@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use platbook_protocol::listing::model::{json, names, value};
+use platbook_parser::model::{json, names, value};
 
 /// In order of preference.
 const FIELDS: [&str; 3] = ["TotalActualRent", "GrossScheduledIncome", "GrossIncome"];

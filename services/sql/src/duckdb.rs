@@ -4,7 +4,7 @@ use std::path::Path;
 
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 use platbook_storage::Location;
 use platbook_warehouse::changes;
 use platbook_warehouse::corrections::CORRECTIONS_TABLE;

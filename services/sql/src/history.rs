@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Date32Type;
-use platbook_protocol::listing::model::Date;
+use platbook_parser::model::Date;
 use platbook_warehouse::lookup::zips_of_listing;
 use platbook_warehouse::month::Month;
 

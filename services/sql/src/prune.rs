@@ -12,7 +12,7 @@ use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use platbook_delta::action::Add;
-use platbook_protocol::listing::model::Date;
+use platbook_parser::model::Date;
 use platbook_warehouse::month::Month;
 use serde_json::Value;
 

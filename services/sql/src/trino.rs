@@ -4,7 +4,7 @@
 //! that each translation returns the same rows.
 
 use anyhow::Context;
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 
 use crate::listings_at::Selection;
 use crate::query::{NOW, Query, SALES, SALES_SQL};

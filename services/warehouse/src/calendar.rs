@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use platbook_delta::action::{Action, Domain};
 use platbook_listing::{Date, Field, Kind, Listing};
+use platbook_parser::{WrittenTime, Zone, read_time};
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::{WrittenTime, Zone, read_time};
 
 use crate::error::WarehouseError;
 use crate::table::Table;

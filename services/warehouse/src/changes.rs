@@ -8,9 +8,9 @@ use arrow_schema::SchemaRef;
 use platbook_client::changes::{Change, ChangeOp, ListingSummary};
 use platbook_delta::action::Add;
 use platbook_listing::Status;
+use platbook_parser::parse_time;
 use platbook_protocol::TimeMs;
 use platbook_protocol::late::Origin;
-use platbook_protocol::listing::parse_time;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::column::{BatchBuilder, Column, Kind, Value, arrow_schema};

@@ -73,7 +73,7 @@ pub enum WarehouseError {
     },
     /// The tables name a time zone that this release does not know.
     #[error("cannot use the time zone of the tables: {0}")]
-    TimeZone(#[from] platbook_protocol::listing::BadZone),
+    TimeZone(#[from] platbook_parser::BadZone),
     /// A temporary file could not be written or read.
     #[error("{0:#}")]
     Temporary(anyhow::Error),

@@ -7,7 +7,8 @@ use anyhow::{Context, bail, ensure};
 use futures_util::future::try_join_all;
 use platbook_ingest::config::QueueConfig;
 use platbook_ingest::queue::{BATCH_ENTRIES_MAX, QueueClient, Received};
-use platbook_protocol::listing::{Parsed, Parser, Summary};
+use platbook_parser::{Parsed, Parser};
+use platbook_protocol::summary::Summary;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 

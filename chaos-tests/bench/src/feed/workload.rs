@@ -217,8 +217,8 @@ fn describe_photos(media: &mut Value) {
 
 #[cfg(test)]
 mod tests {
+    use platbook_parser::{Parsed, Parser};
     use platbook_protocol::frame::{Compressor, Dictionary, train_dictionary};
-    use platbook_protocol::listing::{Parsed, Parser};
 
     use super::*;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 use http::Method;
 use platbook_chaos_tests::operator::oracle::{self, Expected};
 use platbook_chaos_tests::operator::{Chance, timestamp};
-use platbook_protocol::TimeMs;
-use platbook_protocol::forward::{
+use platbook_parser::forward::{
     FORWARD_PATH, Forwarded, ListingDigest, QueueOrder, encode_forwarded,
 };
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_parser::{Parsed, Parser};
+use platbook_protocol::TimeMs;
 use serde_json::json;
 use tokio::time::sleep;
 

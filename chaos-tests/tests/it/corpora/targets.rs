@@ -3,14 +3,15 @@
 
 use base64::Engine;
 use platbook_input::{Input, Layout, Options, ShapeError};
+use platbook_parser::forward::ListingDigest;
+use platbook_parser::{Parsed, Parser, minify};
 use platbook_protocol::follow::{Follow, FollowStart, NewestChange};
-use platbook_protocol::forward::ListingDigest;
 use platbook_protocol::frame::{Decompressor, FrameHead};
 use platbook_protocol::late::stream::{decode_message, split_record};
-use platbook_protocol::listing::{Parsed, Parser, Summary, minify};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpIter, OpOutcome};
 use platbook_protocol::records::{self, Record};
+use platbook_protocol::summary::Summary;
 use platbook_protocol::token::Token;
 use platbook_protocol::trace::Traceparent;
 use platbook_protocol::{codec, rpc};

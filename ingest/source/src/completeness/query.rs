@@ -6,8 +6,8 @@ use percent_encoding::percent_decode_str;
 use platbook_input::json::Page;
 use platbook_listing::names::{contains_any, is_any, same};
 use platbook_listing::{Field, Kind};
+use platbook_parser::read_time;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::read_time;
 
 const OPERATORS: &str = "eq|ne|gt|ge|lt|le|in|has";
 const FUNCTIONS: &str = "contains|startswith|endswith|geo.distance|geo.intersects";

@@ -1,4 +1,4 @@
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_listing::{Field, Kind};
-use platbook_protocol::listing::operation::{Marker, Operation};
+use platbook_parser::operation::{Marker, Operation};
 
 use super::draft::{key_of, line, location, records};
 use super::fields::Choices;

@@ -1,6 +1,6 @@
 //! Tests of envelopes, marked operations and required fields.
 
-use platbook_protocol::listing::Parsed;
+use platbook_parser::Parsed;
 
 use super::{load, suggest};
 use crate::SourceMapping;

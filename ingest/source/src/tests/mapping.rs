@@ -1,7 +1,7 @@
 //! Mapping files, and the dates of files without one.
 
 use platbook_listing::Visibility;
-use platbook_protocol::listing::Parsed;
+use platbook_parser::Parsed;
 
 use super::{load, try_load};
 use crate::{Keys, SourceMapping};

@@ -12,7 +12,7 @@ mod suggest;
 use std::path::Path;
 
 use platbook_listing::Listing;
-use platbook_protocol::listing::Parsed;
+use platbook_parser::Parsed;
 
 use crate::{Keys, SourceArgs, SourceMapping};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use platbook_client::{Client, ClientFlags};
+use platbook_parser::parse_time;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::parse_time;
 use platbook_source::verbatim::VerbatimArgs;
 use tokio_util::sync::CancellationToken;
 

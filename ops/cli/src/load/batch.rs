@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use platbook_client::answer::Rejection;
+use platbook_parser::{Listing, Order, Parsed, Parser};
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
 
 use crate::input::Place;
 

@@ -116,7 +116,7 @@ impl Census {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::{Parsed, Parser};
+    use platbook_parser::{Parsed, Parser};
 
     use super::*;
 

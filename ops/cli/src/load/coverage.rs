@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use platbook_listing::media::COPIED_PHOTOS;
 use platbook_listing::{Field, Listing};
+use platbook_parser::Listing as Upsert;
 use platbook_protocol::Zip;
-use platbook_protocol::listing::Listing as Upsert;
 use serde::{Serialize, Serializer};
 
 /// The number of examples of each combination of fields. A rare gap thus has its own.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use platbook_client::{Client, ClientFlags, ListingId};
-use platbook_protocol::listing::{Parsed, Parser, WarningKind};
+use platbook_parser::{Parsed, Parser, WarningKind};
 use platbook_protocol::problem::Code;
 use platbook_source::Keys;
 use platbook_source::source::{OnContradiction, collect_findings};

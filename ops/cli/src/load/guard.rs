@@ -15,7 +15,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use platbook_client::answer::Rejection;
 use platbook_client::{Client, ListingId};
 use platbook_listing::Date;
-use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
+use platbook_parser::{Listing, Order, Parsed, Parser};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
 use platbook_source::replacement::{

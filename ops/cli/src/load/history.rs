@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use platbook_listing::history::{is_tracked, with_history};
 use platbook_listing::read;
+use platbook_parser::{Parsed, Parser};
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::{Parsed, Parser};
 
 use super::batch::{self, Batch};
 use super::read::Row;

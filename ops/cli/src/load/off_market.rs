@@ -176,7 +176,7 @@ impl Marker {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::{Parsed, Parser};
+    use platbook_parser::{Parsed, Parser};
 
     use super::*;
 

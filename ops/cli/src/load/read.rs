@@ -3,7 +3,7 @@
 use anyhow::Context;
 use bytes::Bytes;
 use platbook_client::answer::Rejection;
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_parser::{Parsed, Parser};
 use platbook_protocol::problem::Code;
 use platbook_source::verbatim::as_listing;
 use tokio::sync::{mpsc, oneshot};

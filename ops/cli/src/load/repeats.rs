@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use platbook_client::ListingId;
-use platbook_protocol::listing::{Order, Parsed};
+use platbook_parser::{Order, Parsed};
 use platbook_source::replacement::{Columns, Profile, objection};
 use platbook_source::{Keys, SourceArgs};
 use serde::Serialize;
@@ -211,7 +211,7 @@ fn scan(
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::Parser;
+    use platbook_parser::Parser;
 
     use super::*;
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use platbook_client::answer::{BulkAnswer, BulkResponseWithWarnings, Rejection};
 use platbook_client::{Client, WriteError};
+use platbook_parser::Zone;
 use platbook_protocol::TimeMs;
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::listing::Zone;
 use platbook_protocol::problem::{Code, ErrorClass};
 
 use super::batch::Batch;

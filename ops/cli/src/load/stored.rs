@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use platbook_client::{Client, Listing, ListingId};
-use platbook_protocol::listing::Listing as Record;
+use platbook_parser::Listing as Record;
 use platbook_protocol::problem::Code;
 
 use super::send::warn_of_retries;

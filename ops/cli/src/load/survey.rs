@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use platbook_listing::{Field, Kind, Listing, Verdict, Visibility, json, names, value};
-use platbook_protocol::listing::{Listing as Upsert, Parser, WarningKind};
+use platbook_parser::{Listing as Upsert, Parser, WarningKind};
 use platbook_source::check::Findings as ValueFindings;
 use platbook_source::completeness::Completeness;
 use platbook_source::suggest::unused_columns;
@@ -321,7 +321,7 @@ fn interpret(listing: &Listing<'_>, field: Field, raw: &str) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::Parsed;
+    use platbook_parser::Parsed;
 
     use super::*;
 

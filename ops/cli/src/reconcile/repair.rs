@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_client::Client;
+use platbook_parser::Parser;
 use platbook_protocol::Digest;
-use platbook_protocol::listing::Parser;
 use platbook_source::verbatim::as_upsert;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platbook_listing::history::without_history;
-use platbook_protocol::listing::{Listing, ListingError, Order, Parsed, Parser, WarningKind};
+use platbook_parser::{Listing, ListingError, Order, Parsed, Parser, WarningKind};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{Digest, ListingId, TimeMs};
 use platbook_source::Keys;

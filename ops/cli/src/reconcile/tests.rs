@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Parser;
-use platbook_protocol::listing::Listing;
+use platbook_parser::Listing;
 use platbook_source::SourceMapping;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};

@@ -93,7 +93,7 @@ impl<I: Iterator<Item = anyhow::Result<Differing>>> Iterator for Groups<I> {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::listing::{Parsed, Parser};
+    use platbook_parser::{Parsed, Parser};
 
     use super::*;
 

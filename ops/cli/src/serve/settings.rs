@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use platbook_protocol::listing::Zone;
+use platbook_parser::Zone;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 

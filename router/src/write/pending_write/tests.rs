@@ -125,7 +125,7 @@ fn a_write_is_done_once_its_row_exists_and_its_body_is_released_later() {
 
 #[test]
 fn a_deferred_body_is_sent_only_after_it_has_been_compressed() {
-    use platbook_protocol::listing::{Clocks, Parser};
+    use platbook_parser::{Clocks, Parser};
     let id = ListingId::try_new("a").unwrap();
     let listing = Parser::default().listing(br#"{"ListingKey":"a","x":1}"#, &id).unwrap();
     let (prepared, json) = Prepared::deferred(listing, Clocks::two(TimeMs(5)));

@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 use instant_acme::CertificateIdentifier;
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, Der};
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use http::Uri;
 use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::strategy::terms::Terms;
-use platbook_protocol::listing::{Parsed, minify};
+use platbook_parser::{Parsed, minify};
 use platbook_protocol::problem::Code;
 use platbook_valuation::MarketId;
 

@@ -1,7 +1,7 @@
 //! A query warns if it covers a gap in the history, and only then.
 
+use platbook_parser::parse_time;
 use platbook_protocol::Slot;
-use platbook_protocol::listing::parse_time;
 use serde_json::json;
 
 use crate::analysis::import;

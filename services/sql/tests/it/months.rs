@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use platbook_protocol::listing::model::Date;
+use platbook_parser::model::Date;
 use platbook_server::Clock;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::store::{Warehouse, client, cluster, id, put, quiet_moment};
 use platbook_chaos_tests::beside::{package_text, program, suggested};
-use platbook_protocol::listing::model::Date;
+use platbook_parser::model::Date;
 use platbook_server::Clock;
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ use http::Request;
 use platbook_chaos_tests::beside::package_text;
 use platbook_client::Client;
 use platbook_http::Limits;
-use platbook_protocol::listing::model::Date;
-use platbook_protocol::listing::parse_time;
+use platbook_parser::model::Date;
+use platbook_parser::parse_time;
 use platbook_server::Clock;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use anyhow::ensure;
+use platbook_parser::Listing;
 use platbook_program::spill::{Spill, SpillWriter};
-use platbook_protocol::listing::Listing;
 use platbook_protocol::{Revision, TimeMs};
 
 use super::later::{self, Extent};

@@ -2,8 +2,8 @@
 
 use futures_util::TryStreamExt;
 use platbook_delta::action::Action;
+use platbook_parser::parse_time;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::parse_time;
 use platbook_server::Clock;
 use serde_json::{Value, json};
 

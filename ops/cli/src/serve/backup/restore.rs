@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 use serde::Deserialize;
 
 use super::files::{self, Bundle};

@@ -23,7 +23,7 @@ use object_store::path::Path;
 use platbook_chaos_tests::beside::package_file;
 use platbook_delta::action::Action;
 use platbook_listing::Date;
-use platbook_protocol::listing::parse_time;
+use platbook_parser::parse_time;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;

@@ -1,8 +1,7 @@
 //! Property types, markets and payment periods.
 
-use super::names::{contains_any, is_any, same};
+use super::names::{contains_any, is_any, same, unqualified};
 use super::recent::Recent;
-use super::value::unqualified;
 
 /// A group of listings whose prices are comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -104,12 +103,12 @@ fn find<T>(table: &'static [Entry<T>], text: &str) -> Option<&'static Entry<T>> 
 }
 
 /// Returns the RESO name of a common subtype.
-pub(super) fn sub_type(text: &str) -> Option<&'static str> {
+pub fn sub_type(text: &str) -> Option<&'static str> {
     find(&SUB_TYPES, text).map(|(_, name, _)| *name)
 }
 
 /// Returns whether a type, status or transaction type describes a rental.
-pub(super) fn mentions_lease(text: &str) -> bool {
+pub fn mentions_lease(text: &str) -> bool {
     const SALES: &str = "sale|sold|leasehold|release|purchase|option|income|leasedland|landlease";
     thread_local!(static RECENT: Recent<bool> = const { Recent::new() });
     let interpret = |text: &str| {

@@ -208,7 +208,7 @@ pub(super) fn check(
     let markers = candidates.filter_map(|(name, raw)| Marker::of(name, raw));
     let Some(marker) = markers.min_by_key(|marker| marker.operation) else { return Ok(()) };
     let is_other = marker.operation == Operation::Other;
-    if is_other && (!is_listing || fields.zip() != crate::Zip::Unknown) {
+    if is_other && (!is_listing || fields.zip() != platbook_protocol::Zip::Unknown) {
         return Ok(());
     }
     let record = fields.record(mapping);
@@ -232,7 +232,7 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
-    use crate::listing::Parser;
+    use crate::Parser;
 
     const HOME: &str = r#""ListingKey":"a","PostalCode":"98103","ListPrice":500000"#;
 

@@ -1,8 +1,7 @@
 //! The life cycle of a listing.
 
-use super::names::{contains_any, is_any, same};
+use super::names::{contains_any, is_any, same, unqualified};
 use super::recent::Recent;
-use super::value::unqualified;
 
 /// A RESO `StandardStatus`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use bincode::{Decode, Encode};
 
 use super::{LISTING_BYTES_MAX, Listing, ListingError, Summary, WrittenTime};
-use crate::frame::{Compressor, FrameHead};
-use crate::op::Body;
-use crate::register::{Message, Upsert, Version};
-use crate::{Digest, ListingId, TimeMs};
+use platbook_protocol::frame::{Compressor, FrameHead};
+use platbook_protocol::op::Body;
+use platbook_protocol::register::{Message, Upsert, Version};
+use platbook_protocol::{Digest, ListingId, TimeMs};
 
 /// The optional ordering fields of a bulk request line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub struct Prepared {
 pub struct PreparedBody {
     /// Encoded [`Summary`].
     pub summary: Vec<u8>,
-    /// Compressed listing, see [`crate::frame`].
+    /// Compressed listing, see [`platbook_protocol::frame`].
     pub frame: Vec<u8>,
 }
 
@@ -158,10 +158,10 @@ fn bad_part(field: &str, found: &str) -> ListingError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec;
-    use crate::frame::Decompressor;
-    use crate::listing::{Parsed, Parser};
-    use crate::problem::Code;
+    use crate::{Parsed, Parser};
+    use platbook_protocol::codec;
+    use platbook_protocol::frame::Decompressor;
+    use platbook_protocol::problem::Code;
 
     const SENT: TimeMs = TimeMs(1_714_980_000_000);
 

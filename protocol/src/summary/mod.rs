@@ -10,12 +10,20 @@
 //! 2 baths, 3 area, 4 latitude, 5 longitude. Codes must never change; 0 is absent and 255 is
 //! inline.
 
-use super::model::{PropertyType, Status};
+mod filter;
+pub mod names;
+mod property;
+mod recent;
+mod status;
+
+pub use filter::{Matcher, matches};
+pub use property::{Frequency, Market, PropertyType, mentions_lease, sub_type};
+pub use status::Status;
 
 /// Maximum size of a status or property type, in bytes. Longer values are truncated.
 pub const TEXT_BYTES_MAX: usize = 64;
 
-pub(super) const VERSION: u8 = 1;
+const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 28;
 const ABSENT: u8 = 0;
 const INLINE: u8 = 255;
@@ -107,28 +115,28 @@ fn is_same_name(one: &str, other: &str) -> bool {
 
 /// The encoded form of a status or property type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Coded<'a> {
+enum Coded<'a> {
     Absent,
     Code(u8),
     Inline(&'a str),
 }
 
 impl<'a> Coded<'a> {
-    pub(super) fn of_status(text: Option<&'a str>) -> Coded<'a> {
+    fn of_status(text: Option<&'a str>) -> Coded<'a> {
         Coded::of(text, &STATUSES)
     }
 
-    pub(super) fn of_property_type(text: Option<&'a str>) -> Coded<'a> {
+    fn of_property_type(text: Option<&'a str>) -> Coded<'a> {
         Coded::of(text, &PROPERTY_TYPES)
     }
 
     /// Like `of_status`, but also resolves local statuses such as `Sold`.
-    pub(super) fn of_local_status(text: Option<&'a str>) -> Coded<'a> {
+    fn of_local_status(text: Option<&'a str>) -> Coded<'a> {
         Coded::of_status(text.map(|text| Status::parse(text).map_or(text, |found| found.name())))
     }
 
     /// Like `of_property_type`, but also resolves local types such as `Townhouse`.
-    pub(super) fn of_local_type(text: Option<&'a str>) -> Coded<'a> {
+    fn of_local_type(text: Option<&'a str>) -> Coded<'a> {
         Coded::of_property_type(text.and_then(PropertyType::parse).map(PropertyType::name))
     }
 
@@ -143,7 +151,7 @@ impl<'a> Coded<'a> {
 
     /// Converts an inline string to a code if possible. Releases up to 0.1 recognised only one
     /// spelling of each standard value and stored the others inline.
-    pub(super) fn again(self, of: fn(Option<&'a str>) -> Coded<'a>) -> Coded<'a> {
+    fn again(self, of: fn(Option<&'a str>) -> Coded<'a>) -> Coded<'a> {
         match self {
             Coded::Inline(text) => of(Some(text)),
             Coded::Absent | Coded::Code(_) => self,
@@ -172,16 +180,16 @@ impl<'a> Coded<'a> {
 
 /// A partially decoded summary for filtering, with codes not yet resolved to strings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Encoded<'a> {
-    pub(super) price: Option<u64>,
-    pub(super) beds: Option<u16>,
-    pub(super) status: Coded<'a>,
-    pub(super) property_type: Coded<'a>,
+struct Encoded<'a> {
+    price: Option<u64>,
+    beds: Option<u16>,
+    status: Coded<'a>,
+    property_type: Coded<'a>,
     head: &'a [u8; HEAD_BYTES],
 }
 
 impl<'a> Encoded<'a> {
-    pub(super) fn parse(bytes: &'a [u8]) -> Result<Encoded<'a>, SummaryError> {
+    fn parse(bytes: &'a [u8]) -> Result<Encoded<'a>, SummaryError> {
         match bytes.first() {
             Some(&VERSION) => {}
             Some(&found) => return Err(SummaryError::Version { found }),

@@ -1,7 +1,7 @@
 //! Parses postal codes, including forms mangled by manual entry or spreadsheets.
 
 use super::scan::Value;
-use crate::Zip;
+use platbook_protocol::Zip;
 
 /// States whose ZIPs have a leading zero, which numbers and spreadsheets drop. Each entry has an
 /// inclusive range of three-digit prefixes.

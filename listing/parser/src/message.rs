@@ -15,8 +15,8 @@ use super::time::WrittenTime;
 use super::warning::Warning;
 use super::{LISTING_BYTES_MAX, ListingError, MESSAGE_BYTES_MAX, Notification, Order, digest};
 use super::{operation, resource, unavailable};
-use crate::vetting::sketch::Sketch;
-use crate::{Digest, ListingId, TimeMs, Zip};
+use platbook_protocol::vetting::sketch::Sketch;
+use platbook_protocol::{Digest, ListingId, TimeMs, Zip};
 
 /// The first plan slot for a listing at the document root.
 const BARE: usize = 0;
@@ -159,7 +159,9 @@ impl Parser {
     /// Returns a hash of everything that determines the IDs, ZIPs and digests that it finds.
     pub fn fingerprint(&self) -> u64 {
         let FieldMap { id, zip, modified } = &self.fields;
-        crate::slot::hash([env!("CARGO_PKG_VERSION"), id, zip, modified].join("\0").as_bytes())
+        platbook_protocol::slot::hash(
+            [env!("CARGO_PKG_VERSION"), id, zip, modified].join("\0").as_bytes(),
+        )
     }
 
     /// Returns the last token of the ID's JSON pointer.

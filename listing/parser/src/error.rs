@@ -2,10 +2,10 @@
 
 use super::minify::JsonError;
 use super::operation::{KNOWN_OPERATION, advice_for_op};
-use super::summary::SummaryError;
-use crate::frame::FrameError;
-use crate::id::BadListingId;
-use crate::problem::Code;
+use platbook_protocol::frame::FrameError;
+use platbook_protocol::id::BadListingId;
+use platbook_protocol::problem::Code;
+use platbook_protocol::summary::SummaryError;
 
 /// The reason a message or listing was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

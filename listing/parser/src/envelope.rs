@@ -8,7 +8,7 @@ use super::message::{Parsed, not_an_object};
 use super::plan::Plan;
 use super::scan::{Found, Scanned, Value};
 use super::time::read_time;
-use crate::TimeMs;
+use platbook_protocol::TimeMs;
 
 /// The first plan slot for envelope fields. Lower slots belong to listing fields.
 pub(super) const SLOTS: usize = 32;

@@ -1,6 +1,6 @@
 //! The 16-byte content hash that breaks ties between upserts with equal timestamps.
 
-use crate::{Digest, Zip};
+use platbook_protocol::{Digest, Zip};
 
 /// Returns the first 16 bytes of the BLAKE3 hash of the minified body, `raw_modified`, the ZIP and
 /// their three lengths (u64 LE). The lengths make the input unambiguous. `raw_modified` is the

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-use crate::TimeMs;
+use platbook_protocol::TimeMs;
 
 /// A time zone of the IANA database, such as `America/New_York`.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -59,7 +59,7 @@ impl Zone {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listing::parse_time;
+    use crate::parse_time;
 
     #[test]
     fn a_local_time_uses_the_offset_in_effect_on_its_date() {

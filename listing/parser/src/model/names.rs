@@ -1,43 +1,10 @@
-//! Compares names regardless of case and word separators.
-//!
-//! Other punctuation is significant: Redfin's `$/SQUARE FEET` is not its `SQUARE FEET`.
+//! Looks names up regardless of case and word separators.
+
+use platbook_protocol::summary::names::letters;
+pub use platbook_protocol::summary::names::{contains_any, is_any, same};
 
 /// The number of hash buckets in a [`NameTable`], as a power of two.
 const BUCKET_BITS: u32 = 11;
-
-fn letters(name: &str) -> impl DoubleEndedIterator<Item = u8> {
-    significant(name.as_bytes())
-}
-
-fn significant(name: &[u8]) -> impl DoubleEndedIterator<Item = u8> {
-    let kept = name.iter().filter(|byte| !matches!(byte, b' ' | b'_' | b'-' | b'.' | b'?'));
-    kept.map(u8::to_ascii_lowercase)
-}
-
-/// Returns whether two names are spellings of each other, such as `ListPrice` and `list_price`.
-pub fn same(one: &str, other: &str) -> bool {
-    one == other || letters(one).eq(letters(other))
-}
-
-/// Returns whether `name` is a spelling of one of the `|`-separated `alternatives`.
-pub fn is_any(name: &str, alternatives: &str) -> bool {
-    let first = letters(name).next();
-    let mut candidates = alternatives.as_bytes().split(|byte| *byte == b'|');
-    first.is_some()
-        && candidates.any(|candidate| {
-            candidate.first().map(u8::to_ascii_lowercase) == first
-                && letters(name).eq(significant(candidate))
-        })
-}
-
-/// Returns whether `text` contains one of the `|`-separated lowercase `parts`.
-pub fn contains_any(text: &str, parts: &str) -> bool {
-    let mut normalized = Vec::with_capacity(text.len());
-    normalized.extend(letters(text));
-    parts.as_bytes().split(|byte| *byte == b'|').filter(|part| !part.is_empty()).any(|part| {
-        normalized.windows(part.len()).any(|window| window[0] == part[0] && window == part)
-    })
-}
 
 /// A hash table whose keys are compared with [`same`].
 ///

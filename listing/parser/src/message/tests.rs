@@ -3,8 +3,8 @@ use serde_json::{Value, json};
 
 use super::super::envelope::POINTER_CLASSES;
 use super::*;
-use crate::listing::{Summary, WarningKind};
-use crate::problem::Code;
+use crate::{Summary, WarningKind};
+use platbook_protocol::problem::Code;
 
 fn parse(raw: &str) -> Result<Parsed<'_>, ListingError> {
     let parser = Parser::default();
@@ -303,7 +303,7 @@ fn the_model_does_not_change_the_digest_of_a_listing() {
     let body =
         br#"{"ListingKey":"a","zip":"98103","modification_timestamp":17e8,"ListPrice":"4K"}"#;
     let Ok(Parsed::Upsert(listing)) = Parser::default().message(body) else { panic!("rejected") };
-    assert_eq!(crate::listing::Summary::decode(&listing.summary).unwrap().price, Some(4_000));
+    assert_eq!(crate::Summary::decode(&listing.summary).unwrap().price, Some(4_000));
     assert_eq!(listing.digest(), digest::digest(&Zip::Unknown, b"", body, false));
 }
 

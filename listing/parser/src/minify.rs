@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::DEPTH_MAX;
 use super::plan::Plan;
 use super::scan::scan;
-use crate::problem::Code;
+use platbook_protocol::problem::Code;
 
 /// A JSON validation error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,12 +9,10 @@
 
 use bincode::{BorrowDecode, Decode, Encode};
 
-use crate::codec::{self, CodecError};
-use crate::listing::{
-    Clocks, Listing, Order, Parsed, Parser, Prepared, WrittenTime, Zone, prepared,
-};
-use crate::register::{Message, Upsert};
-use crate::{Digest, ListingId, TimeMs, Zip};
+use crate::{Clocks, Listing, Order, Parsed, Parser, Prepared, WrittenTime, Zone, prepared};
+use platbook_protocol::codec::{self, CodecError};
+use platbook_protocol::register::{Message, Upsert};
+use platbook_protocol::{Digest, ListingId, TimeMs, Zip};
 
 /// The route that accepts a batch.
 pub const FORWARD_PATH: &str = "/v1/ingest";
@@ -143,7 +141,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::listing::{FieldMap, minify};
+    use crate::{FieldMap, minify};
 
     const ORDER: QueueOrder = QueueOrder { sent: TimeMs(1_714_980_000_000), sequence: Some(7) };
 

@@ -56,8 +56,8 @@ pub(super) fn check(fields: &Fields<'_, '_>, mapping: &Mapping) -> Result<(), Li
 
 #[cfg(test)]
 mod tests {
-    use crate::ListingId;
-    use crate::listing::Parser;
+    use crate::Parser;
+    use platbook_protocol::ListingId;
 
     #[test]
     fn other_resources_are_rejected_in_every_envelope_but_can_be_restored() {

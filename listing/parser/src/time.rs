@@ -2,7 +2,7 @@
 
 use super::calendar::{date_ms, time_ms};
 use super::zone::Zone;
-use crate::TimeMs;
+use platbook_protocol::TimeMs;
 
 /// The last millisecond of the year 9999. Later timestamps are invalid.
 const TIME_MS_MAX: u64 = 253_402_300_799_999;

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use platbook_protocol::summary::names::unqualified;
+
 use super::json;
 
 /// A value is present but cannot be interpreted.
@@ -128,11 +130,6 @@ pub fn list(raw: &str, mut visit: impl FnMut(&str)) -> Result<(), Unreadable> {
 /// Returns whether an enumeration value means that a feature is absent or unspecified.
 pub(super) fn is_negative(entry: &str) -> bool {
     is_placeholder(entry) || is_in(entry, &["no", "n", "false", "0"])
-}
-
-/// Removes the type from an OData literal such as `Enums.StandardStatus'Active'`.
-pub(super) fn unqualified(text: &str) -> &str {
-    text.strip_suffix('\'').and_then(|text| text.split_once('\'')).map_or(text, |(_, name)| name)
 }
 
 /// Splits an enumeration identifier into words: `CentralAir` and `CENTRAL_AIR` become

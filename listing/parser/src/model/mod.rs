@@ -16,21 +16,17 @@ mod layout;
 mod mapping;
 pub mod names;
 mod number;
-mod property;
-mod recent;
 mod record;
-mod status;
 pub mod value;
 
 pub use date::Date;
 pub use field::{Access, Field, Kind};
 pub use mapping::{Mapping, MappingError};
-pub use property::{Frequency, Market, PropertyType};
+pub use platbook_protocol::summary::{Frequency, Market, PropertyType, Status};
 pub use record::Record;
-pub use status::Status;
 
 use super::extract::pointer_tokens;
 use super::price::amount_of;
 use super::string::{skip_plain, unescape};
 use super::{FieldMap, Summary, parse_time};
-use crate::TimeMs;
+use platbook_protocol::TimeMs;

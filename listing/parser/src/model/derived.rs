@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use super::absence::OFF_THE_MARKET;
 use super::names::is_any;
-use super::property::{mentions_lease, sub_type};
 use super::{Field, Frequency, Market, PropertyType, Record, Status, Summary, json, number, value};
-use crate::Zip;
-use crate::listing::postal::zip_of;
-use crate::listing::scan::Value;
+use crate::postal::zip_of;
+use crate::scan::Value;
+use platbook_protocol::Zip;
+use platbook_protocol::summary::{mentions_lease, sub_type};
 
 const STATUS_FIELDS: [Field; 3] = [Field::StandardStatus, Field::Status, Field::MlsStatus];
 

@@ -1,6 +1,6 @@
 //! Matches summaries against a filter, which is compiled once and evaluated for each row.
 
-use super::summary::{Coded, Encoded};
+use super::{Coded, Encoded};
 use crate::rpc::Filter;
 
 /// A compiled [`Filter`]. A listing that lacks a value fails any condition on it.
@@ -100,7 +100,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::listing::Summary;
+    use crate::summary::Summary;
 
     #[test]
     fn a_listing_without_the_value_meets_no_bound() {

@@ -115,7 +115,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::listing::scan::scan;
+    use crate::scan::scan;
 
     const POINTERS: [&[&str]; 8] =
         [&["a"], &["a", "b"], &["a", "b"], &["a", "0"], &["é"], &["a", "1", "b"], &["b"], &["0"]];

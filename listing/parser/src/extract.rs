@@ -10,7 +10,7 @@ use super::price::Price;
 use super::scan::{Found, Value};
 use super::time::{WrittenTime, read_number, read_time};
 use super::warning::{Warning, WarningKind};
-use crate::{ListingId, Zip};
+use platbook_protocol::{ListingId, Zip};
 
 /// Maximum number of characters of an invalid value to include in a message.
 const SHOWN_CHARS_MAX: usize = 64;
@@ -253,8 +253,8 @@ pub(super) fn shown(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listing::Summary;
-    use crate::listing::scan::scan;
+    use crate::Summary;
+    use crate::scan::scan;
 
     fn summary(json: &str) -> Vec<u8> {
         with_fields(json, |fields| fields.record(&Mapping::default()).stored_summary().encode())
