@@ -26,7 +26,7 @@ from ._rows import from_frame
 from ._services import Estimate, Hit, Opportunity, SearchPage
 from ._write import Write, Written
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "AccessDenied",
