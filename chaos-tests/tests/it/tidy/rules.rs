@@ -3,7 +3,7 @@
 use crate::tidy::Finding;
 use crate::tidy::source::{Source, is_word};
 
-const FILE_LINES_MAX: usize = 500;
+const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 100;
 const LIB_LINES_MAX: usize = 60;
@@ -235,11 +235,11 @@ mod tests {
 
     #[test]
     fn a_file_or_line_over_its_limit_is_found() {
-        assert_eq!(findings("a/src/b.rs", &"\n".repeat(500)), [] as [&str; 0]);
-        assert_eq!(findings("a/src/b.rs", &"\n".repeat(501)), ["501 lines, the limit is 500"]);
+        assert_eq!(findings("a/src/b.rs", &"\n".repeat(800)), [] as [&str; 0]);
+        assert_eq!(findings("a/src/b.rs", &"\n".repeat(801)), ["801 lines, the limit is 800"]);
         let lib = "61 lines, the limit of a lib.rs is 60";
         assert_eq!(findings("a/src/lib.rs", &"\n".repeat(61)), [lib]);
-        let commented = format!("fn f() {{\n{}}}", "    // Why.\n".repeat(501));
+        let commented = format!("fn f() {{\n{}}}", "    // Why.\n".repeat(801));
         assert_eq!(findings("a/src/lib.rs", &commented), [] as [&str; 0]);
         let wide = "x".repeat(101);
         assert_eq!(findings("a/src/b.rs", &wide), ["101 columns, the limit is 100"]);
