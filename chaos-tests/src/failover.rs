@@ -249,7 +249,3 @@ impl Killer {
         Ok(status)
     }
 }
-
-#[deprecated(note = "use `FailureMode`")]
-#[doc(hidden)]
-pub type By = FailureMode;

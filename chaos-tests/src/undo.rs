@@ -98,12 +98,6 @@ struct Inner {
 }
 
 impl Watchdog {
-    #[deprecated(note = "use `register`")]
-    #[doc(hidden)]
-    pub fn owe(&self, undo: Undo) -> Result<UndoGuard, Error> {
-        self.register(undo)
-    }
-
     /// Starts `platbook chaos watchdog`.
     pub fn start(binary: &Path) -> Result<Watchdog, Error> {
         let failed = |source| Error::Start { name: "the watchdog".to_string(), source };
@@ -187,24 +181,6 @@ pub fn watch(lines: impl BufRead) -> usize {
     }
     pending.values().rev().for_each(Undo::perform);
     pending.len()
-}
-
-#[deprecated(note = "use `ProcessRef`")]
-#[doc(hidden)]
-pub type Who = ProcessRef;
-
-#[deprecated(note = "use `Watchdog`")]
-#[doc(hidden)]
-pub type Keeper = Watchdog;
-
-#[deprecated(note = "use `UndoGuard`")]
-#[doc(hidden)]
-pub type Debt = UndoGuard;
-
-#[deprecated(note = "use `watch`")]
-#[doc(hidden)]
-pub fn keep(lines: impl BufRead) -> usize {
-    watch(lines)
 }
 
 #[cfg(test)]

@@ -49,12 +49,6 @@ impl BulkAnswer {
         self.done().saturating_add(listed as u64) == lines as u64
     }
 
-    /// The old name of [`BulkAnswer::covers`].
-    #[deprecated(note = "use `covers`")]
-    pub fn speaks_of(&self, lines: usize) -> bool {
-        self.covers(lines)
-    }
-
     /// Whether any line may have had an effect.
     pub(crate) fn may_have_applied(&self) -> bool {
         let is_unknown = |one: &Rejection| one.code == Code::OutcomeUnknown.as_str();
@@ -97,10 +91,6 @@ pub struct Rejection {
     #[serde(default)]
     pub detail: String,
 }
-
-#[deprecated(note = "use `BulkResponseWithWarnings`")]
-#[doc(hidden)]
-pub type Explained = BulkResponseWithWarnings;
 
 #[cfg(test)]
 mod tests {

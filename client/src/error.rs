@@ -339,10 +339,6 @@ pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     sources.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-#[deprecated(note = "use `UnknownOutcome`")]
-#[doc(hidden)]
-pub type Unknown = UnknownOutcome;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -63,10 +63,6 @@ pub use token::Token;
 pub use write::{Outcome, Write, Written};
 pub use zip::{ZipListings, ZipQuery};
 
-#[deprecated(note = "use `UnknownOutcome`")]
-#[doc(hidden)]
-pub type Unknown = UnknownOutcome;
-
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -18,12 +18,6 @@ pub mod queue;
 pub use config::{IngestConfig, QueueConfig, SendConfig, ServeConfig};
 pub use consume::{Ingester, run};
 
-#[deprecated(note = "use `platbook_server::Clock`")]
-#[doc(hidden)]
-pub mod clock {
-    pub type Clock = platbook_server::Clock;
-}
-
 pub use consume::mapped::translate;
 pub use consume::refetch::Objects;
 pub use feed::policy::{Action, Policy};

@@ -69,14 +69,3 @@ pub use platbook_engine::store::Compaction;
 pub use retention::default_log_bytes;
 pub use run::{run, run_in, run_tuned, run_with_compaction};
 pub use tuning::Tuning;
-
-#[deprecated(note = "use `platbook_server::Clock`")]
-#[doc(hidden)]
-pub type Clock = platbook_server::Clock;
-#[deprecated(note = "use `Environment`")]
-#[doc(hidden)]
-pub type Seams = Environment;
-
-// Deprecated. Rust has no trait aliases, and `#[deprecated]` has no effect on a re-export.
-#[doc(hidden)]
-pub use observer::RaftObserver as Witness;

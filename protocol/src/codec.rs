@@ -250,10 +250,6 @@ fn number_behind<D: Decoder>(first: u8, decoder: &mut D) -> Result<u128, DecodeE
     }
 }
 
-#[deprecated(note = "use `level::Level`")]
-#[doc(hidden)]
-pub const FORMAT_VERSION: u32 = Level::FIRST.0;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -218,14 +218,6 @@ pub(crate) fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     out[start..start + 4].copy_from_slice(&bytes.to_le_bytes());
 }
 
-#[deprecated(note = "use `FollowMessage`")]
-#[doc(hidden)]
-pub type Told<'a> = FollowMessage<'a>;
-
-#[deprecated(note = "use `FOLLOW_MESSAGE_BYTES_MAX`")]
-#[doc(hidden)]
-pub const TOLD_BYTES_MAX: usize = FOLLOW_MESSAGE_BYTES_MAX;
-
 #[cfg(test)]
 mod tests {
     use super::*;

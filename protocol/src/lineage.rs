@@ -170,7 +170,3 @@ pub fn resume(
 
 #[cfg(test)]
 mod tests;
-
-#[deprecated(note = "use `CompletedSplit`")]
-#[doc(hidden)]
-pub type Birth = CompletedSplit;

@@ -230,10 +230,6 @@ impl ShardMap {
     }
 }
 
-#[deprecated(note = "use `ShardMap`")]
-#[doc(hidden)]
-pub type Map = ShardMap;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -128,15 +128,3 @@ fn unsure_ms(upsert: &Upsert) -> u64 {
         (true, _) => 12 * 3_600_000,
     }
 }
-
-#[deprecated(note = "use `FinalState`")]
-#[doc(hidden)]
-pub type Fate = FinalState;
-
-impl Oracle {
-    #[deprecated(note = "use `final_state_of`")]
-    #[doc(hidden)]
-    pub fn fate_of(&self, id: &str) -> FinalState {
-        self.final_state_of(id)
-    }
-}

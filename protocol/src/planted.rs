@@ -89,12 +89,6 @@ impl Bug {
     pub fn is_planted_for_test(self) -> bool {
         chosen().is_some_and(|name| name == self.name())
     }
-
-    #[deprecated(note = "use `is_planted_for_test`")]
-    #[doc(hidden)]
-    pub fn is_planted(self) -> bool {
-        self.is_planted_for_test()
-    }
 }
 
 /// An injectable bug in the rules that order writes.

@@ -48,11 +48,6 @@ macro_rules! codes {
                 match self { $(Code::$name => ErrorClass::$class,)* }
             }
 
-            #[deprecated(note = "use `class`")]
-            #[doc(hidden)]
-            pub const fn blame(self) -> ErrorClass {
-                self.class()
-            }
 
             /// Returns a short description that is the same for every occurrence.
             pub const fn title(self) -> &'static str {
@@ -274,10 +269,6 @@ impl Problem {
         })
     }
 }
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::ErrorClass as Blame;
 
 #[cfg(test)]
 mod tests {

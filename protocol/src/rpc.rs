@@ -482,11 +482,3 @@ pub struct ReplicaStatus {
     /// The applied index and the hash of the replicated state at that index, if requested.
     pub content: Option<(u64, u128)>,
 }
-
-#[deprecated(note = "use `RpcError`")]
-#[doc(hidden)]
-pub type Refusal = RpcError;
-
-#[deprecated(note = "use `BootstrapRequest`")]
-#[doc(hidden)]
-pub type Form = BootstrapRequest;

@@ -45,11 +45,3 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Rout
     Server::bind(config, platbook_server::Clock::system()).await?.serve(shutdown).await;
     Ok(())
 }
-
-#[deprecated(note = "use `platbook_server::Clock`")]
-#[doc(hidden)]
-pub type Clock = platbook_server::Clock;
-
-#[deprecated(note = "renamed to `LocalNode`")]
-#[doc(hidden)]
-pub type Neighbour = LocalNode;

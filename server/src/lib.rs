@@ -13,7 +13,7 @@
 //! struct Search;
 //! impl Status for Search {
 //!     fn unready(&self) -> Option<String> { None }
-//!     fn metrics(&self) -> FullResponse { Page::default().into_answer() }
+//!     fn metrics(&self) -> FullResponse { Page::default().into_response() }
 //! }
 //!
 //! # async fn f(stop: CancellationToken) -> Result<(), platbook_server::ListenError> {
@@ -67,11 +67,3 @@ pub use limits::{Http2Limits, Limits};
 pub use security::{Security, SecurityFlags};
 pub use server::Server;
 pub use status::{BUILD, FullResponse, Status, WithStatus, text};
-
-#[deprecated(note = "renamed to `FullResponse`")]
-#[doc(hidden)]
-pub type Answer = FullResponse;
-
-// A re-export, because variants cannot be imported through a type alias.
-#[doc(hidden)]
-pub use access::permission::RequiredAccess as Need;

@@ -173,12 +173,6 @@ impl Page {
         response
     }
 
-    #[deprecated(note = "use `into_response`")]
-    #[doc(hidden)]
-    pub fn into_answer(self) -> FullResponse {
-        self.into_response()
-    }
-
     /// Finds or creates the family of `metric`.
     fn family(&mut self, metric: &str) -> &mut MetricFamily {
         let found = self.families.iter().rposition(|family| family.name() == metric);

@@ -249,10 +249,6 @@ fn follow_of(token: &str, shard: u32) -> Result<u64, String> {
     }
 }
 
-#[deprecated(note = "use `StreamCheck`")]
-#[doc(hidden)]
-pub type Judgement = StreamCheck;
-
 #[cfg(test)]
 mod tests {
     use platbook_protocol::map::ClusterId;

@@ -134,14 +134,6 @@ impl SseParser {
     }
 }
 
-#[deprecated(note = "use `SseEvent`")]
-#[doc(hidden)]
-pub type Event = SseEvent;
-
-#[deprecated(note = "use `SseParser`")]
-#[doc(hidden)]
-pub type Events = SseParser;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -85,18 +85,6 @@ pub struct ObservedVersion {
     pub revision: u64,
 }
 
-#[deprecated(note = "use `Operation`")]
-#[doc(hidden)]
-pub type What = Operation;
-
-#[deprecated(note = "use `WriteAnswer`")]
-#[doc(hidden)]
-pub type Told = WriteAnswer;
-
-#[deprecated(note = "use `ObservedVersion`")]
-#[doc(hidden)]
-pub type Seen = ObservedVersion;
-
 #[cfg(test)]
 pub(crate) mod script {
     //! Shorthand constructors for test histories.

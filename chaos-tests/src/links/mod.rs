@@ -116,13 +116,3 @@ impl Links {
         }
     }
 }
-
-#[deprecated(note = "use `Endpoint`")]
-#[doc(hidden)]
-pub type Place = Endpoint;
-
-#[deprecated(note = "use `proxy`")]
-#[doc(hidden)]
-pub mod door {
-    pub type Door = super::proxy::Proxy;
-}

@@ -13,13 +13,3 @@ pub mod shard_keys;
 pub use record::{Outcome, Tally};
 pub use running::Load;
 pub use shard_keys::ShardKeys;
-
-#[deprecated(note = "use `ShardKeys`")]
-#[doc(hidden)]
-pub type Place = ShardKeys;
-
-#[deprecated(note = "use `shard_keys`")]
-#[doc(hidden)]
-pub mod place {
-    pub use super::shard_keys::{ShardKeys as Place, shard_keys as places};
-}

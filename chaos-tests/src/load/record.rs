@@ -120,14 +120,6 @@ impl Tally {
     }
 }
 
-#[deprecated(note = "use `WriteRecord`")]
-#[doc(hidden)]
-pub type Write = WriteRecord;
-
-#[deprecated(note = "use `Findings`")]
-#[doc(hidden)]
-pub type Sentences = Findings;
-
 #[cfg(test)]
 mod tests {
     use super::*;

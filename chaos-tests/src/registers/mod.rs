@@ -8,13 +8,3 @@ pub mod run;
 
 pub use client::{seen, write_answer};
 pub use run::{HistoryCheck, Registers};
-
-#[deprecated(note = "use `HistoryCheck`")]
-#[doc(hidden)]
-pub type Judgement = HistoryCheck;
-
-#[deprecated(note = "use `write_answer`")]
-#[doc(hidden)]
-pub fn told<E>(response: &Result<crate::http::Answer, E>) -> crate::history::WriteAnswer {
-    write_answer(response)
-}

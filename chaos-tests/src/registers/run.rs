@@ -162,18 +162,6 @@ fn check(histories: &BTreeMap<String, Vec<Call>>) -> HistoryCheck {
     check
 }
 
-#[deprecated(note = "use `HistoryCheck`")]
-#[doc(hidden)]
-pub type Judgement = HistoryCheck;
-
-#[deprecated(note = "use `CallRecord`")]
-#[doc(hidden)]
-pub type Beat = CallRecord;
-
-#[deprecated(note = "use `CallOutcome`")]
-#[doc(hidden)]
-pub type End = CallOutcome;
-
 #[cfg(test)]
 mod tests {
     use super::*;

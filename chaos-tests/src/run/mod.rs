@@ -29,11 +29,3 @@ pub use packets::Packets;
 pub use report::Report;
 pub use round::{Plan, run};
 pub use target::{ExistingCluster, ManagedCluster, Target};
-
-#[deprecated(note = "use `ManagedCluster`")]
-#[doc(hidden)]
-pub type Own = ManagedCluster;
-
-#[deprecated(note = "use `ExistingCluster`")]
-#[doc(hidden)]
-pub type Running = ExistingCluster;

@@ -165,14 +165,6 @@ fn seconds(records: &[CallRecord]) -> Vec<SecondStats> {
     all.into_iter().map(felt).collect()
 }
 
-#[deprecated(note = "use `SecondStats`")]
-#[doc(hidden)]
-pub type Second = SecondStats;
-
-#[deprecated(note = "use `InjectedFault`")]
-#[doc(hidden)]
-pub type Injected = InjectedFault;
-
 #[cfg(test)]
 mod tests {
     use super::*;

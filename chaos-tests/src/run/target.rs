@@ -339,14 +339,6 @@ fn is_suspended(pid: u32) -> bool {
     is_stopped && states.iter().all(|state| matches!(state, 'T' | 'D' | 'Z'))
 }
 
-#[deprecated(note = "use `ManagedCluster`")]
-#[doc(hidden)]
-pub type Own = ManagedCluster;
-
-#[deprecated(note = "use `ExistingCluster`")]
-#[doc(hidden)]
-pub type Running = ExistingCluster;
-
 #[cfg(test)]
 mod tests {
     use super::*;

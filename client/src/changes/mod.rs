@@ -41,15 +41,3 @@ pub use self::filter::Filter;
 pub use self::follower::GapError;
 pub use self::mirror::Mirror;
 pub use self::stream::Changes;
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::ChangeOp as What;
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::FilterTransition as Passage;
-
-#[deprecated(note = "use `ListingSummary`")]
-#[doc(hidden)]
-pub type Facts = ListingSummary;

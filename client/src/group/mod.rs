@@ -238,7 +238,3 @@ fn log_warning(status: &GroupStatus) {
         tracing::warn!("{warning}");
     }
 }
-
-#[deprecated(note = "use `AckGuard`")]
-#[doc(hidden)]
-pub type Hold = AckGuard;

@@ -1,9 +1,9 @@
 //! The integration tests of `platbook-client`.
 
+mod api;
 mod bulk;
 mod changes;
 mod identity;
 mod outcomes;
 mod readme;
-mod released;
 mod scripted;

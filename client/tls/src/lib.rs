@@ -33,11 +33,3 @@ pub use opening::DetectedProtocol;
 pub use role::{PeerCertificate, Role};
 pub use source::{IdentityUsage, Pem, Source};
 pub use stream::Stream;
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::IdentityUsage as Use;
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::DetectedProtocol as Opening;

@@ -140,31 +140,3 @@ pub fn read(
         }
     }
 }
-
-#[deprecated(note = "use `CatchUpPlan`")]
-#[doc(hidden)]
-pub type Plan = CatchUpPlan;
-
-#[deprecated(note = "use `RetainedChanges`")]
-#[doc(hidden)]
-pub type Reach = RetainedChanges;
-
-#[deprecated(note = "use `Backlog`")]
-#[doc(hidden)]
-pub type Waiting = Backlog;
-
-#[deprecated(note = "use `retained_changes`")]
-#[doc(hidden)]
-pub fn reach(store: &ShardStore, entries: &impl Entries) -> Result<RetainedChanges, StoreError> {
-    retained_changes(store, entries)
-}
-
-#[deprecated(note = "use `backlog`")]
-#[doc(hidden)]
-pub fn waiting(
-    store: &ShardStore,
-    entries: &impl Entries,
-    offset: &platbook_protocol::group::Offset,
-) -> Result<Backlog, StoreError> {
-    backlog(store, entries, offset)
-}

@@ -98,7 +98,3 @@ pub enum ReadError {
     #[error(transparent)]
     Shape(#[from] ShapeError),
 }
-
-// Deprecated name. Unlike a type alias, a re-export lets callers import the variants.
-#[doc(hidden)]
-pub use self::Compression as Packing;

@@ -24,7 +24,3 @@ pub use keys::{city_key, key, status_key, subtype_key};
 pub use measure::{Measure, Range};
 pub use number::NumericField;
 pub use plural::make_singular;
-// Unlike a type alias, a re-export keeps `use Number::Price` working.
-#[deprecated(note = "renamed to `NumericField`")]
-#[doc(hidden)]
-pub use number::NumericField as Number;

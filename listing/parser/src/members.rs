@@ -42,14 +42,6 @@ impl<'a> FieldValues<'a> {
     }
 }
 
-#[deprecated(note = "use `FieldValues`")]
-#[doc(hidden)]
-pub type Members<'a> = FieldValues<'a>;
-
-#[deprecated(note = "use `FieldNames`")]
-#[doc(hidden)]
-pub type Names = FieldNames;
-
 #[cfg(test)]
 mod tests {
     use super::*;

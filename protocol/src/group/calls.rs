@@ -82,7 +82,3 @@ pub struct ChangeAt {
     /// The time to search for.
     pub at: TimeMs,
 }
-
-#[deprecated(note = "use `GroupProgress`")]
-#[doc(hidden)]
-pub type Standing = GroupProgress;

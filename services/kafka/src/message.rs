@@ -46,10 +46,6 @@ pub struct ListingUpdate {
     pub present: Option<(Zip, Bytes)>,
 }
 
-#[deprecated(note = "renamed to `ListingUpdate`")]
-#[doc(hidden)]
-pub type News = ListingUpdate;
-
 impl ListingUpdate {
     /// Combines a change with the state of the listing that was read after it.
     pub fn new(change: &Change, found: Option<Versioned>) -> ListingUpdate {

@@ -1,5 +1,4 @@
 //! Every call of the Rust client, with its arguments and results, against a real router.
-#![allow(deprecated, reason = "names that were replaced stay, and this file uses them")]
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use bytes::Bytes;
 use platbook_client::admin::{Admin, Page, QuarantinePut};
 use platbook_client::answer::BulkAnswer;
 use platbook_client::bulk::Ack;
-use platbook_client::changes::{Facts, Filter, Mirror, Passage, Start, What};
+use platbook_client::changes::{ChangeOp, Filter, FilterTransition, ListingSummary, Mirror, Start};
 use platbook_client::group::{Batch, Group, GroupOptions};
 use platbook_client::{
     Bulk, BulkReport, Change, Changes, Client, Error, Event, Listing, ListingId, Message, Outcome,
@@ -130,18 +129,21 @@ async fn changes(client: Client) -> Done {
     let filter = Filter::new().zip(ZIPS[0]).max_price(1_000);
     let later = client.changes().from(&token).filter(filter).history().until_now();
     let mut later = later.fields(["ListPrice"]).give_up_after(Duration::from_secs(20)).follow()?;
-    let mut found: Vec<(Seq, Option<u64>, Option<Passage>)> = Vec::new();
+    let mut found: Vec<(Seq, Option<u64>, Option<FilterTransition>)> = Vec::new();
     while let Some(event) = later.try_next().await? {
         if let Event::Change(change) = &event {
             on_change(change);
-            let price = change.before.as_ref().and_then(|before: &Facts| before.price);
+            let price = change.before.as_ref().and_then(|before: &ListingSummary| before.price);
             found.push((change.seq, price, change.passage));
         }
     }
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].0 < found[1].0);
     assert_eq!((found[0].1, found[1].1), (Some(100), Some(200)));
-    assert_eq!((found[0].2, found[1].2), (Some(Passage::Update), Some(Passage::Leave)));
+    assert_eq!(
+        (found[0].2, found[1].2),
+        (Some(FilterTransition::Update), Some(FilterTransition::Leave))
+    );
     let bare = client.changes().from(token).without_bodies().until_now().follow()?;
     drop(bare);
     Ok(())
@@ -167,15 +169,17 @@ fn on_change(change: &Change) {
     let _: (&ShardId, &Seq, &ListingId, &Zip) = (shard, seq, id, zip);
     let _: (&Revision, &TimeMs) = (revision, at);
     match what {
-        What::Upsert(listing) => assert!(listing.as_ref().is_some_and(|l| !l.body().is_empty())),
-        What::Delete => {}
-        What::MovedTo(zip) => panic!("nothing moves to {zip}"),
+        ChangeOp::Upsert(listing) => {
+            assert!(listing.as_ref().is_some_and(|l| !l.body().is_empty()))
+        }
+        ChangeOp::Delete => {}
+        ChangeOp::MovedTo(zip) => panic!("nothing moves to {zip}"),
         other => panic!("a change that was not there: {other:?}"),
     }
     let Change { before, changed, prev, passage, is_state, .. } = change;
-    let _: (&Option<Facts>, &Vec<String>, &Seq) = (before, changed, prev);
-    let _: (&Option<Passage>, &bool) = (passage, is_state);
-    let Facts { price, status, property_type, beds, baths, area, lat, lon, .. } =
+    let _: (&Option<ListingSummary>, &Vec<String>, &Seq) = (before, changed, prev);
+    let _: (&Option<FilterTransition>, &bool) = (passage, is_state);
+    let ListingSummary { price, status, property_type, beds, baths, area, lat, lon, .. } =
         before.clone().unwrap_or_default();
     let _: (Option<u64>, Option<String>, Option<String>) = (price, status, property_type);
     let _: (Option<u16>, Option<f64>, Option<u32>) = (beds, baths, area);

@@ -1,8 +1,4 @@
-//! Exercises the crate's first released API as an application would.
-//!
-//! This code must always compile and pass unchanged, so a renamed type or function keeps its old
-//! name as a deprecated alias. Calls that need a router are tested in `chaos-tests/system/tests/released`.
-#![allow(deprecated, reason = "names that were replaced stay, and this file uses them")]
+//! Exercises the calls of the crate that need no router, as an application would.
 
 use std::collections::BTreeSet;
 use std::error::Error as StdError;
@@ -18,7 +14,7 @@ use platbook_client::admin::{Admin, Page, QuarantinePut};
 use platbook_client::answer::{BulkAnswer, Rejection};
 use platbook_client::bulk::{Ack, BulkBuilder};
 use platbook_client::changes::{
-    ChangesBuilder, Facts, Filter, GapError, Mirror, Passage, Start, What,
+    ChangeOp, ChangesBuilder, Filter, FilterTransition, GapError, ListingSummary, Mirror, Start,
 };
 use platbook_client::error::{Source, chain};
 use platbook_client::group::{Batch, Group, GroupOptions, Handler};
@@ -28,7 +24,7 @@ use platbook_client::zip::ZipRead;
 use platbook_client::{
     ArgumentError, AttemptError, Bulk, BulkReport, Change, Changes, Client, ClientBuilder, Error,
     Event, Listing, ListingId, Message, Outcome, Problem, Revision, Seq, ShardId, TimeMs, Token,
-    Unknown, Versioned, Write, WriteError, Written, Zip, ZipListings, ZipQuery,
+    UnknownOutcome, Versioned, Write, WriteError, Written, Zip, ZipListings, ZipQuery,
 };
 use platbook_parser::JsonError;
 use platbook_protocol::id::BadListingId;
@@ -53,24 +49,24 @@ fn types_implement_what_services_rely_on() {
     implement!(Client, Admin, Group, BulkBuilder, ChangesBuilder => Clone);
 
     implement!(ListingId, Zip, Listing, Versioned, Token, Write, Message => Clone + Debug + Eq);
-    implement!(Start, What, Passage, QuarantinePut, BulkAnswer, Rejection => Clone + Debug + Eq);
+    implement!(Start, ChangeOp, FilterTransition, QuarantinePut, BulkAnswer, Rejection => Clone + Debug + Eq);
     implement!(Problem, Written, Outcome, GapError, BadListingId, BadZip => Clone + Debug + Eq);
-    implement!(Page, Event, Change, Facts => Clone + Debug + PartialEq);
+    implement!(Page, Event, Change, ListingSummary => Clone + Debug + PartialEq);
     implement!(ZipQuery, Filter, GroupOptions, BulkReport, Mirror<u8>, Batch => Clone + Debug);
-    implement!(Page, BulkAnswer, BulkReport, Facts, Filter, GroupOptions => Default);
+    implement!(Page, BulkAnswer, BulkReport, ListingSummary, Filter, GroupOptions => Default);
     implement!(Mirror<Client>, Problem, Start, ZipQuery => Default);
-    implement!(Passage, Written, Outcome, Zip => Copy);
+    implement!(FilterTransition, Written, Outcome, Zip => Copy);
     implement!(Outcome, Token, ListingId, Zip => Hash);
     implement!(ListingId, Zip => Ord + Display);
     implement!(Event, Batch, Listing, Token, Message, Write, Mirror<u8> => Send + Sync + 'static);
 
     implement!(ShardId, Revision, Seq, TimeMs => Copy + Debug + Default + Ord + Hash + Display);
     implement!(ShardId, Revision, Seq, TimeMs => Serialize + DeserializeOwned);
-    implement!(Token, Facts => Serialize + DeserializeOwned);
-    implement!(BulkAnswer, Rejection, Problem, Written, Outcome, Passage => DeserializeOwned);
+    implement!(Token, ListingSummary => Serialize + DeserializeOwned);
+    implement!(BulkAnswer, Rejection, Problem, Written, Outcome, FilterTransition => DeserializeOwned);
 
-    implement!(Error, WriteError, Unknown, AttemptError, ArgumentError => Clone + Send + Sync);
-    implement!(Error, WriteError, Unknown, AttemptError, ArgumentError => StdError + 'static);
+    implement!(Error, WriteError, UnknownOutcome, AttemptError, ArgumentError => Clone + Send + Sync);
+    implement!(Error, WriteError, UnknownOutcome, AttemptError, ArgumentError => StdError + 'static);
     implement!(GapError, BadListingId, BadZip, JsonError => StdError + Send + Sync + 'static);
 
     implement!(ZipListings => Stream<Item = Result<Listing, Error>>);
@@ -102,7 +98,7 @@ fn types_are_found_in_their_modules_and_at_the_top() {
     implement!(ArgumentError => Is<error::ArgumentError>);
     implement!(AttemptError => Is<error::AttemptError>);
     implement!(Error => Is<error::Error>);
-    implement!(Unknown => Is<error::Unknown>);
+    implement!(UnknownOutcome => Is<error::UnknownOutcome>);
     implement!(WriteError => Is<error::WriteError>);
     implement!(Listing => Is<listing::Listing>);
     implement!(Versioned => Is<listing::Versioned>);
@@ -255,7 +251,7 @@ fn shapes_without_hidden_members_are_built_and_matched() {
     let (applied, unchanged, stale, duplicate, suspect) = (1, 2, 3, 4, 5);
     let busy = vec![1];
     let mut answer = BulkAnswer { applied, unchanged, stale, duplicate, suspect, busy, rejected };
-    assert!(answer.speaks_of(17) && !answer.speaks_of(16));
+    assert!(answer.covers(17) && !answer.covers(16));
     answer.add_counts(&answer.clone());
     assert_eq!(answer.done(), 30);
     let gap = GapError { shard: ShardId(1), last: Seq(1), found: Seq(3) };
@@ -354,7 +350,7 @@ fn errors_are_distinguished_by_type() {
         assert_eq!((write.problem(), write.is_unknown()), (error.problem(), false), "{error}");
         assert_eq!(write.retryable(), retryable, "{error}");
     }
-    match WriteError::from(Unknown::new(3, last)) {
+    match WriteError::from(UnknownOutcome::new(3, last)) {
         WriteError::NotDone(error) => panic!("{error}"),
         WriteError::Unknown(unknown) => {
             let (last, write): (&AttemptError, Option<&Write>) = (unknown.last(), unknown.write());
