@@ -68,7 +68,7 @@ TIERS ?= quick long
 LISTINGS ?= 10M
 RESULTS ?= $(DIST)/scale-$(LISTINGS)
 # `make bench-paired`: a commit, or the path of an optimised `platbook`.
-BASELINE ?= $(lastword $(RELEASES))
+BASELINE ?= $(RELEASE)
 # The benchmark driver and the program under test.
 BENCH_PROGRAMS := --bin platbook --bin platbook-bench
 # The output directory of `make package` and `make report`.
@@ -77,8 +77,8 @@ DIST ?= $(PLATBOOK_CACHE)/dist
 SERVICES := $(addprefix --bin platbook-,search comps alerts console warehouse sql backup restore)
 # The programs in the package and the image.
 PACKED := $(addprefix --bin ,$(shell cat ops/package/programs.txt))
-# The released commits that `make compat` upgrades from.
-RELEASES ?= 21cce93 2d7497f eae539f a201da72 61b3f478 25d5e924
+# The commit of the last release.
+RELEASE ?= 2c6a736a
 IMAGE ?= platbook
 # Most tests wait for timers and other processes, so one test per core would leave the cores idle.
 export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
@@ -218,17 +218,12 @@ fix: setup ## Apply formatting and lint fixes, and regenerate ops/install
 	@cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	@cargo fmt --all
 
-compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
+compat: setup ## Run the examples of the last release's manual, and live upgrades from that release
 	@$(BUILD) $(PACKED)
-	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook-system-tests::system) & test(/^(released|stored|chart)::/)'
-	@PLATBOOK_RELEASES="$(RELEASES)" $(TEST) --test system -- --ignored --test-threads 1 released:: stored::
-	@for commit in $(RELEASES); do \
-	    old=$$(ops/setup/released.sh $$commit); \
-	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
-	done
-	@old=$$(ops/setup/released.sh a201da72); PLATBOOK_RELEASED=$$old $(TEST) --test system -- production::
-	@"$(PLATBOOK_PYTHON)" -B -m unittest --quiet rigs.released.test_exceptions
-	@"$(PLATBOOK_PYTHON)" -B -m rigs.released --programs "$(CARGO_TARGET_DIR)/debug" $(RELEASES)
+	@PLATBOOK_RELEASE=$(RELEASE) $(TEST) --test system -- --ignored --test-threads 1 compat::
+	@released=$$(ops/setup/released.sh $(RELEASE)); \
+	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$released" --seed $(SEED); \
+	    PLATBOOK_RELEASED=$$released $(TEST) --test system -- production::
 
 ##@ Packages and documentation
 

@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
-          fetch-depth: 0 # the compatibility checks build earlier releases
+          fetch-depth: 0 # `make compat` reads and builds the last release
       - name: Install Rust, Node.js and micromamba
         run: |
           rustup default 1.100

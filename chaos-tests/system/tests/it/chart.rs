@@ -2,6 +2,7 @@
 //! would lose data are rejected. `make setup` installs the required tools.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use platbook_chaos_tests::beside::{package_file, package_path};
@@ -109,10 +110,16 @@ fn every_manifest_matches_the_kubernetes_schema() {
 
 /// Runs one check of `python/chart.py`.
 fn passes(name: &str) {
+    passes_with(name, &[]);
+}
+
+/// Runs a check that takes further charts.
+pub(crate) fn passes_with(name: &str, charts: &[&Path]) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
     let script = &package_file("tests/python/chart.py");
     let values = format!("{ALL},{REPLICATED}");
-    let output = Command::new(python).args([script, name, &values]).envs(GO_SETTINGS).output();
+    let mut command = Command::new(python);
+    let output = command.args([script, name, &values]).args(charts).envs(GO_SETTINGS).output();
     let output = output.expect("Python runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
@@ -150,16 +157,6 @@ fn the_admin_pod_can_reach_every_service() {
 #[test]
 fn pod_settings_reach_every_pod_and_ingresses_reach_their_services() {
     passes("customisation");
-}
-
-#[test]
-fn an_upgrade_from_each_release_keeps_volumes_and_immutable_fields() {
-    passes("upgrade");
-}
-
-#[test]
-fn the_values_of_each_release_affect_the_same_resources() {
-    passes("effects");
 }
 
 #[test]
@@ -247,16 +244,7 @@ fn unsafe_and_unknown_values_are_rejected() {
 }
 
 #[test]
-fn the_values_of_release_2d7497f_are_accepted_and_take_effect() {
-    let file = &package_file("tests/released/values-2d7497f.yaml");
-    let output = helm(&["template", "--values", file]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let documents = String::from_utf8_lossy(&output.stdout);
-    let values = std::fs::read_to_string(file).expect("the released values");
-    let words = values.split(|c: char| !c.is_ascii_lowercase() && c != '-');
-    for marker in words.filter(|word| word.starts_with("pin-")) {
-        assert!(documents.contains(marker), "{marker} has no effect");
-    }
+fn every_choice_of_a_value_renders() {
     for choices in [
         "tls.source=secret,nodes.drain=never,nodes.replicas=1,image.pullPolicy=Never",
         "nodes.drain=always,image.pullPolicy=Always,routers.service.type=LoadBalancer",

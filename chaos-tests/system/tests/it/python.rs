@@ -1,8 +1,9 @@
 //! Runs the tests of the Python client, which are in `client/python/tests`.
 
+use std::path::Path;
 use std::process::Command;
 
-use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::beside::{package_file, package_path};
 
 /// Returns the interpreter that has the client's dependencies.
 pub(crate) fn interpreter() -> String {
@@ -22,12 +23,16 @@ pub(crate) fn run_script(script: &str, args: &[&str]) {
     assert!(status.expect("PLATBOOK_PYTHON is a Python").success(), "{script} failed");
 }
 
-fn run(module: &str) {
+/// Runs `unittest` in `dir`, with the client and the programs of this checkout.
+pub(crate) fn run_unittest(dir: &Path, args: &[&str]) {
     let mut command = Command::new(interpreter());
-    command.args(["-m", "unittest", module]).envs(environment());
-    command.env("PLATBOOK_BIN", crate::platbook_path());
-    let status = command.current_dir(package_file("../../client/python/tests")).status();
-    assert!(status.expect("PLATBOOK_PYTHON is a Python").success(), "{module} failed");
+    command.args(["-m", "unittest"]).args(args).envs(environment());
+    let status = command.env("PLATBOOK_BIN", crate::platbook_path()).current_dir(dir).status();
+    assert!(status.expect("PLATBOOK_PYTHON is a Python").success(), "{args:?} failed");
+}
+
+fn run(module: &str) {
+    run_unittest(&package_path("../../client/python/tests"), &[module]);
 }
 
 #[test]

@@ -8,12 +8,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::package_text;
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 use crate::python::run_script;
-use crate::transcripts::SHELL_EXAMPLES;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -79,16 +78,18 @@ fn run(step: &Step<'_>, dir: &Path, router: &str) -> Result<(), String> {
 
 #[tokio::test]
 async fn the_quick_start_leads_to_an_opportunity_and_its_email() {
-    let guides = |dir: &str, router: &str| {
-        run_script(SHELL_EXAMPLES, &["run", crate::platbook_path(), dir, router]);
-        run_script("tests/python/python_examples.py", &[crate::platbook_path(), dir, router]);
-    };
-    follow_and_then(&package_text("../../docs/quickstart.md"), guides).await;
+    follow(&package_path("../.."), &package_path("tests/python")).await;
 }
 
-/// Starts the demo and follows one version of the page.
-pub(crate) async fn follow(page: &str) {
-    follow_and_then(page, |_, _| ()).await;
+/// Follows the manual of the checkout `root`, whose `scripts` run the guides.
+pub(crate) async fn follow(root: &Path, scripts: &Path) {
+    let page = std::fs::read_to_string(root.join("docs/quickstart.md")).expect("the quick start");
+    let script = |name: &str| scripts.join(name).display().to_string();
+    let guides = |dir: &str, router: &str| {
+        run_script(&script("shell_examples.py"), &["run", crate::platbook_path(), dir, router]);
+        run_script(&script("python_examples.py"), &[crate::platbook_path(), dir, router]);
+    };
+    follow_and_then(&page, guides).await;
 }
 
 /// `then` receives the reader's directory and the router's address while the demo still runs.

@@ -1,6 +1,7 @@
-//! The current programs open the data of each release, continue from it and upgrade it.
-//! `stored/make.sh` creates the sample of 21cce93, `stored/format_2.py` that of 2d7497f, and
-//! `stored/release_COMMIT.py` those of later releases. `stored/serve_COMMIT.py` creates the data
+//! The current programs open the data of each release whole, and continue from it.
+//!
+//! `stored/make.sh` describes the sample of 21cce93, `stored/format_2.py` that of 2d7497f, and
+//! `stored/release_COMMIT.py` those of later releases. `stored/serve_COMMIT.py` describes the data
 //! directory and the backup of `platbook serve`.
 
 use std::path::Path;
@@ -19,6 +20,8 @@ use crate::python::run_script;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The node addresses recorded in the sample's cluster map.
 const NODES: [&str; 3] = ["127.0.0.87:6101", "127.0.0.87:6102", "127.0.0.87:6103"];
+/// Nodes raise a cluster of an earlier format level to this one before they serve it.
+const LOWEST_LEVEL_SERVED: u64 = 8;
 const ROUTER: &str = "127.0.0.87:6110";
 const FEED: &str = "127.0.0.87:6111";
 
@@ -48,6 +51,11 @@ impl Stored {
         for address in NODES.iter().chain([&ROUTER]) {
             ready(address).await;
         }
+        let raised = wait::until("the format level is served", TIMEOUT, async || {
+            let cluster: Value = serde_json::from_str(&get("/v1/cluster").await).expect("JSON");
+            (cluster["format"] == LOWEST_LEVEL_SERVED).then_some(()).ok_or(cluster)
+        });
+        raised.await.expect("the nodes raise the level");
     }
 
     /// Returns a response recorded from the release that wrote the sample.
@@ -129,28 +137,27 @@ fn run_sample(script: &str, action: &str) {
 }
 
 #[test]
-fn the_data_and_interfaces_of_the_second_release_keep_working() {
+fn the_data_of_the_second_release_keeps_working() {
     run_sample("tests/stored/format_2.py", "check");
 }
 
 #[test]
 fn the_data_of_the_third_release_keeps_working() {
-    run_sample("tests/stored/release_eae539f.py", "check-data");
+    run_sample("tests/stored/release_eae539f.py", "check");
 }
 
 #[test]
 fn the_data_of_the_fourth_release_keeps_working() {
-    run_sample("tests/stored/release_a201da72.py", "check-data");
+    run_sample("tests/stored/release_a201da72.py", "check");
 }
 
 #[test]
 fn the_data_of_the_fifth_release_keeps_working() {
-    run_sample("tests/stored/release_61b3f478.py", "check-data");
+    run_sample("tests/stored/release_61b3f478.py", "check");
 }
 
-/// This also checks the interfaces of the third to the fifth release.
 #[test]
-fn the_data_and_interfaces_of_the_sixth_release_keep_working() {
+fn the_data_of_the_sixth_release_keeps_working() {
     run_sample("tests/stored/release_25d5e924.py", "check");
 }
 
@@ -164,14 +171,6 @@ fn a_server_of_the_sixth_release_is_restored_from_its_backup() {
     run_sample("tests/stored/serve_25d5e924.py", "check-restore");
 }
 
-#[test]
-#[ignore = "repeats the contracts on older data; `make compat` runs it"]
-fn the_interfaces_of_earlier_releases_work_on_their_own_data() {
-    run_sample("tests/stored/release_eae539f.py", "check");
-    run_sample("tests/stored/release_a201da72.py", "check");
-    run_sample("tests/stored/release_61b3f478.py", "check");
-}
-
 #[tokio::test]
 async fn the_data_of_the_first_release_opens_and_upgrades() {
     let mut stored = Stored::open().await;
@@ -179,7 +178,7 @@ async fn the_data_of_the_first_release_opens_and_upgrades() {
     a_group_resumes(&stored).await;
     queued_messages_are_ingested(&stored).await;
     reloading_fixes_misparsed_listings(&stored).await;
-    the_upgrade_is_finished_and_survives_a_restart(&mut stored).await;
+    the_raised_level_survives_a_restart(&mut stored).await;
     a_reload_from_the_queue_corrects_only_what_was_misread(&stored).await;
     the_cluster_grows_like_any_other(&mut stored).await;
 }
@@ -201,13 +200,13 @@ async fn responses_are_unchanged(stored: &Stored) {
     let before: Value = serde_json::from_str(&stored.expected("cluster.json")).expect("JSON");
     let same = wait::until("the router knows the dictionary", TIMEOUT, async || {
         let cluster: Value = serde_json::from_str(&get("/v1/cluster").await).expect("JSON");
-        let members = ["cluster", "incarnation", "epoch", "dictionary"];
+        let members = ["cluster", "incarnation", "dictionary"];
         match members.iter().find(|member| cluster[**member] != before[**member]) {
-            None => Ok(cluster["format"].clone()),
+            None => Ok(()),
             Some(member) => Err(format!("{member}: {}", cluster[*member])),
         }
     });
-    assert_eq!(same.await.expect("the same cluster"), 1);
+    same.await.expect("the same cluster");
 }
 
 async fn a_group_resumes(stored: &Stored) {
@@ -265,41 +264,14 @@ async fn reloading_fixes_misparsed_listings(stored: &Stored) {
     assert!(!get("/v1/zips/unknown/listings").await.contains("\"N1\""));
 }
 
-async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
+async fn the_raised_level_survives_a_restart(stored: &mut Stored) {
     let any = [("if-none-match", "*")];
     let create = async || {
         let mut router = Connection::to(ROUTER);
         let listing = json!({"ListingKey": "C1", "PostalCode": "98101"}).to_string();
         router.put("/v1/listings/C1", &any, listing).await.expect("a response")
     };
-    let refused = create().await;
-    assert_eq!(refused.status, 400, "nodes of the first release would not understand it");
-    let finish = suggested(&refused.text(), "cluster finish-upgrade");
-    for refused in [
-        http::post(ROUTER, "/v1/groups/g/owner", &[], r#"{"owner":null}"#).await,
-        http::post(ROUTER, "/v1/cluster/drain", &[], r#"{"node":1}"#).await,
-        http::get(ROUTER, "/v1/export?shard=1&cursor=", &[]).await,
-    ] {
-        assert_eq!(suggested(&refused.expect("a response").text(), "cluster"), finish);
-    }
-    let finish: Vec<&str> = finish.split(' ').collect();
-    let router = format!("http://{ROUTER}");
-    let version: Value = serde_json::from_slice(&platbook(&["version"]).stdout).expect("JSON");
-    let newest = version["format"].as_u64().expect("a format level");
-    let expected = format!("{{\"format\":{newest}}}\n");
-    for _ in 0..2 {
-        let finished = platbook(&[&finish[..], &["--router", &router]].concat());
-        assert_eq!(String::from_utf8_lossy(&finished.stdout), expected, "{finished:?}");
-        // The router's map may still be the old one, which must not make it refuse a repair.
-        let repaired = platbook(&["cluster", "repair-clock", "--router", &router]);
-        assert!(repaired.status.success(), "{repaired:?}");
-    }
-    let created =
-        wait::until("the router sees the upgrade", TIMEOUT, async || match create().await {
-            response if response.status == 400 => Err(response.text()),
-            response => Ok(response.status),
-        });
-    assert_eq!(created.await.expect("a response"), 200);
+    assert_eq!(create().await.status, 200, "the first release had no conditional creation");
     assert_eq!(create().await.status, 412, "it is there");
     let before = changes("from=beginning").await;
     for node in &mut stored.nodes {
@@ -308,12 +280,13 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     }
     stored.ready().await;
     assert_eq!(changes("from=beginning").await, before);
+    let router = format!("http://{ROUTER}");
     let verified = platbook(&["cluster", "verify", "--router", &router]);
     assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
     for id in 1..=3 {
         let identity = stored.dir.path().join(format!("node{id}/identity"));
         let identity = std::fs::read_to_string(identity).expect("a file");
-        assert!(identity.starts_with(&format!("format {newest}\n")), "{identity}");
+        assert!(identity.starts_with(&format!("format {LOWEST_LEVEL_SERVED}\n")), "{identity}");
     }
 }
 

@@ -18,17 +18,17 @@ const ROUTER: &str = "127.0.0.1:8080";
 /// The queue address used in the documentation.
 const FEED: &str = "127.0.0.1:9324";
 /// The script that checks the `sh` blocks, many of which need more than this test's installation.
-pub(crate) const SHELL_EXAMPLES: &str = "tests/python/shell_examples.py";
+const SHELL_EXAMPLES: &str = "tests/python/shell_examples.py";
 
 /// A command and its expected output.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     line: usize,
-    pub(crate) command: String,
+    command: String,
     pub(crate) expected: Vec<String>,
 }
 
-pub(crate) fn steps(text: &str) -> Vec<Step> {
+fn steps(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut is_inside = false;
     for (at, line) in text.lines().enumerate() {

@@ -1,10 +1,9 @@
 """Checks the structure of the rendered chart, and its agreement with the AWS example.
 
 usage: chart.py CHECK VALUES
-       chart.py record COMMIT CHART
+       chart.py upgrade VALUES CHART
 
-VALUES enables and replicates every service. `record` takes the chart of a released commit and
-`released/values-COMMIT.yaml`, and writes `immutable-COMMIT.json` and `effects-COMMIT.json` beside it.
+VALUES enables and replicates every service. CHART is that of an earlier release.
 """
 
 import functools
@@ -18,45 +17,19 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 CHART, TERRAFORM = ROOT / "ops/helm/platbook", ROOT / "ops/terraform"
-RELEASED = ROOT / "chaos-tests/system/tests/released"
 IMMUTABLE = {
     "StatefulSet": ("selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"),
     "Deployment": ("selector",),
     "Service": ("clusterIP",),
 }
-EMBEDDED = "search.engine.url=,alerts.database.secret=,alerts.replicas=1,kafka.parts=1,routers.autoscaling.enabled=false"
-NO_SIGN_IN = "console.signIn.email=false,console.signIn.oidcIssuer="
-RESTORING = "restore.from=s3://bucket/pin-restore-from,warehouse.job.command="
-GATEWAYS = ",".join(f"{part}.ingress.gateway.name=pin-{part}-gateway-name" for part in ("routers", "alerts", "console"))
-# The installations of each release: a Helm release name, and overrides of the recorded values.
-# `None` selects the chart's own defaults instead, which include the immutable volume sizes.
-INSTALLATIONS: dict[str, dict[str, str | None]] = {
-    "2d7497f": {"platbook": ""},
-    "eae539f": {"platbook": "", "embedded": EMBEDDED, "defaults": None},
-    "a201da72": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING},
-    "61b3f478": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING,
-                 "routed": GATEWAYS},
-    "25d5e924": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING,
-                 "routed": GATEWAYS, "private": "console.members={pin-console-members@example.com}"},
-}
-MARKER = re.compile(r"pin-[a-z-]+|\b11\d\d(?=\b|Gi|h)")
-# Alternatives for the values that are neither markers nor booleans.
-CHOICES = """image.pullPolicy=Always tls.source=secret tls.issuer.kind=Issuer zoneSpread=preferred
-nodes.replicas=1 nodes.drain=always routers.autoscaling.cpuPercent=61 routers.service.type=LoadBalancer
-kafka.parts=3""".split()
-# The other values that a change requires, so that the chart accepts it.
-REQUIRED = {
-    "alerts.enabled=false": f"{NO_SIGN_IN},alerts.ingress.host=",
-    "console.enabled=false": "console.ingress.host=",
-    "console.exposed=false": "console.ingress.host=",
-}
+EMBEDDED = "search.engine.url=,alerts.database.secret=,alerts.replicas=1,kafka.parts=1"
 
 Manifest = dict[str, Any]
 
@@ -326,17 +299,6 @@ def check_gateway_routes(values: str) -> None:
     assert sorted(paths) == ["/", "/b", "/c", "/u", "/v1"]
 
 
-def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:
-    """Renders every installation of a release. `defaults` is the chart for the one that sets no sizes."""
-    documents = []
-    for name, overrides in INSTALLATIONS[commit].items():
-        if overrides is None:
-            documents += render("--set", "alerts.enabled=true,comps.enabled=true", chart=defaults or chart, release=name)
-        else:
-            documents += render("--values", RELEASED / f"values-{commit}.yaml", "--set", overrides, chart=chart, release=name)
-    return documents
-
-
 def immutable(documents: list[Manifest]) -> dict[str, Any]:
     found = {f"{each['kind']}/{each['metadata']['name']}": {field: each["spec"].get(field) for field in IMMUTABLE[each["kind"]]}
              for each in of_kind(documents, *IMMUTABLE)}
@@ -350,77 +312,18 @@ def immutable(documents: list[Manifest]) -> dict[str, Any]:
     return found
 
 
-def upgrade(_values: str) -> None:
+def upgrade(values: str, earlier: str) -> None:
+    released = pathlib.Path(earlier)
     with tempfile.TemporaryDirectory() as directory:
-        # With --reuse-values, Helm ignores the defaults of the new chart.
+        # With --reuse-values, Helm takes the defaults of the installed chart instead of the new ones.
         reused = pathlib.Path(shutil.copytree(CHART, f"{directory}/platbook"))
-        (reused / "values.yaml").write_text("")
-        for commit in INSTALLATIONS:
-            released = json.loads((RELEASED / f"immutable-{commit}.json").read_text())
-            for current in (immutable(render_release(commit, CHART)), immutable(render_release(commit, reused, defaults=CHART))):
-                for name, fields in released.items():
-                    assert current.get(name) == fields, f"{name} of {commit} changed from {fields} to {current.get(name)}"
-
-
-def leaves(values: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
-    for key, value in values.items():
-        if isinstance(value, dict) and value:
-            yield from leaves(value, f"{prefix}{key}.")
-        else:
-            yield f"{prefix}{key}", value
-
-
-def observe_effects(commit: str, chart: pathlib.Path, omitted: Container[str] = ()) -> dict[str, list[str]]:
-    """Returns the markers in each resource, and the resources that each other value changes."""
-    def by_name(documents: list[Manifest]) -> dict[str, Manifest]:
-        return {f"{each['kind']}/{each['metadata']['name']}": each for each in documents}
-
-    found = {name: sorted(set(MARKER.findall(json.dumps(each)))) for name, each in by_name(render_release(commit, chart)).items()}
-    file = RELEASED / f"values-{commit}.yaml"
-    # `proxyAuthenticates` renders nothing. It permits the installation "proxied".
-    switches = [f"{path}={str(not value).lower()}" for path, value in leaves(yaml.safe_load(file.read_text()))
-                if isinstance(value, bool) and path != "console.proxyAuthenticates"]
-    words = ["--is-upgrade", "--values", file]
-    before = by_name(render(*words, chart=chart))
-    for change in switches + CHOICES:
-        if change in omitted:
-            continue
-        after = by_name(render(*words, "--set", change, "--set", REQUIRED.get(change, ""), chart=chart))
-        found[change] = sorted(name for name in before | after if before.get(name) != after.get(name))
-        assert found[change], f"{change} has no effect"
-    return found
-
-
-def effects(_values: str) -> None:
-    latest_file = RELEASED / f"effects-{list(INSTALLATIONS)[-1]}.json"
-    latest = json.loads(latest_file.read_text())
-    for file in RELEASED.glob("effects-*.json"):
-        recorded = json.loads(file.read_text())
-        # Each change of a value costs a rendering, so one whose effects the latest release repeats is checked only there.
-        repeated = {name for name, released in recorded.items()
-                    if "=" in name and file != latest_file and set(released) <= set(latest.get(name, []))}
-        current = observe_effects(file.stem.removeprefix("effects-"), CHART, repeated)
-        for name, released in recorded.items():
-            if name in repeated:
-                continue
-            assert name in current, f"{file.name}: {name} is no longer rendered"
-            missing = set(released) - set(current[name])
-            assert not missing, f"{file.name}: {name} lacks {sorted(missing)}"
-
-
-def record(commit: str, chart: pathlib.Path) -> None:
-    text = (RELEASED / f"values-{commit}.yaml").read_text()
-    given = dict(leaves(yaml.safe_load(text)))
-    for path, _ in leaves(yaml.safe_load((chart / "values.yaml").read_text())):
-        # The keys below these values belong to Kubernetes.
-        path = re.sub(r"(\.resources|\.podSelector)\..*", r"\1", path)
-        assert any(f"{each}.".startswith(f"{path}.") for each in given), f"values-{commit}.yaml lacks {path}"
-    found = observe_effects(commit, chart)
-    unused = set(MARKER.findall(json.dumps(given))).difference(*found.values())
-    assert not unused, f"{sorted(unused)} have no effect"
-    for kind, facts in (("immutable", immutable(render_release(commit, chart))), ("effects", found)):
-        lines = [f"{json.dumps(name)}: {json.dumps(fact)}" for name, fact in facts.items()]
-        (RELEASED / f"{kind}-{commit}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+        shutil.copy(released / "values.yaml", reused)
+        for chosen in (values, f"{values},{EMBEDDED}", "alerts.enabled=true,comps.enabled=true"):
+            installed = immutable(render("--set", chosen, chart=released))
+            for chart in (CHART, reused):
+                current = immutable(render("--set", chosen, chart=chart))
+                for name, fields in installed.items():
+                    assert current.get(name) == fields, f"{name} changed from {fields} to {current.get(name)}"
 
 
 def option(words: list[str], name: str) -> str:
@@ -504,8 +407,5 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
     assert f'service_account = "{account}"' in (TERRAFORM / "services/roles.tf").read_text()
 
 
-if sys.argv[1] == "record":
-    record(sys.argv[2], pathlib.Path(sys.argv[3]))
-else:
-    CHECKS = (redundancy, members, sql, restore, identities, administration, customisation, upgrade, effects, agreement)
-    {check.__name__: check for check in CHECKS}[sys.argv[1]](sys.argv[2])
+CHECKS = (redundancy, members, sql, restore, identities, administration, customisation, upgrade, agreement)
+{check.__name__: check for check in CHECKS}[sys.argv[1]](*sys.argv[2:])

@@ -3,8 +3,8 @@
 Usage: production.py PLATBOOK DIR [RELEASED]
 
 hosts.py imitates the hosts, and life.py continues with upgrades, replacements and a restore. The queue,
-the email relay and Kafka are local. With RELEASED, that earlier `platbook` command makes the installation
-and runs its store until the upgrade.
+the email relay and Kafka are local. With RELEASED, that earlier `platbook` command makes and runs the
+installation until the upgrade.
 """
 
 import email
@@ -23,7 +23,7 @@ import psycopg
 from hosts import (BINARY, DIR, NET, QUEUE, TIMEOUT_S, edit, eventually, expect, prepare_hosts, section, shell, step, steps,
                    systemd)
 
-RELEASED = Path(sys.argv[3]) if len(sys.argv) > 3 else None
+FIRST_BINARY = Path(sys.argv[3]) if len(sys.argv) > 3 else BINARY
 ROUTER, ALERTS, CONSOLE = f"{NET}1:8080", f"{NET}2:8082", f"{NET}3:8083"
 LISTING = {"ListingKey": "A1", "PostalCode": "98103", "ListPrice": 750000, "StandardStatus": "Active"}
 
@@ -35,9 +35,7 @@ def prepare(brokers: str) -> None:
         edit(rf"^{key} = .*", f'{key} = "{local}"')
     edit(r"^\[warehouse\]", "[warehouse]\nevery = 3")
     edit(r"^\[alerts\]", "[alerts]\nbackup_interval = 3\nwait = 0")
-    if RELEASED:
-        edit(r"^off_host = .*\n", "")
-    prepare_hosts(RELEASED or BINARY)
+    prepare_hosts(FIRST_BINARY)
     systemd.spawn("", "feed", [str(BINARY), "feed", "serve", "--listen", f"{NET}99:9324", "--data", "queue"], {})
     (DIR / "listing.ndjson").write_text(json.dumps(LISTING))
     eventually(partial(shell, f"platbook feed send --queue-url {QUEUE} listing.ndjson"))
@@ -67,18 +65,6 @@ def install() -> None:
     # These commands only read, and the services may still be catching up.
     for command, shown in checking + steps(section("production-change.md", "Running a service's commands")):
         eventually(partial(step, command, shown))
-
-
-def install_released() -> None:
-    """Installs with the earlier release, which has no SQL server, and whose script starts nothing here."""
-    edit('"sql", ', "")
-    shell("platbook setup site.toml --out site && site/deploy.sh")
-    for unit in DIR.glob("roots/*/etc/systemd/system/*.service"):
-        systemd.perform(unit.parents[3].name, "daemon-reload")
-        systemd.perform(unit.parents[3].name, "enable", unit.name)
-    check_processes()
-    step(*steps(section("production.md", "Check"))[0])
-    edit('"warehouse", ', '"warehouse", "sql", ')
 
 
 def check_sql() -> None:
@@ -163,17 +149,14 @@ def main() -> None:
     (broker,) = kafka.list_topics("listings", timeout=TIMEOUT_S).brokers.values()
     try:
         prepare(f"{broker.host}:{broker.port}")
-        if RELEASED:
-            install_released()
-        else:
-            install()
-            assert "PlatbookQueueUnavailable" in (DIR / "site/prometheus/alarms.yml").read_text()
-            check_permissions()
-            check_sql()
-            check_bundle()
-            check_revocation()
-            # This halves the time of the remaining steps.
-            life.remove_optional_services()
+        install()
+        assert "PlatbookQueueUnavailable" in (DIR / "site/prometheus/alarms.yml").read_text()
+        check_permissions()
+        check_sql()
+        check_bundle()
+        check_revocation()
+        # This halves the time of the remaining steps.
+        life.remove_optional_services()
         life.live()
     finally:
         systemd.kill(lambda _: True)

@@ -1,9 +1,6 @@
-"""Creates the stored sample of release 2d7497f, or checks that other programs continue from it.
+"""Checks that the programs in a directory continue from the stored sample of release 2d7497f.
 
-    format_2.py create PROGRAMS    writes format-2.tar.gz and format-2-contract.txt
     format_2.py check PROGRAMS
-
-PROGRAMS is a directory; `ops/setup/released.sh --all 2d7497f` builds the release's programs.
 
 The sample has a node with a split shard, warehouse tables, a backup, a search index and the alerts
 database. The services were stopped three changes before the node was killed, so each must resume
@@ -13,70 +10,29 @@ from its stored position. `expected.json` holds the release's own responses.
 import email
 import json
 import re
+import sys
+from pathlib import Path
 from typing import Any
 
-import contract
 from installation import (
-    TABLES,
     Installation,
     call,
     changes,
     emails,
     listings,
-    put,
     request,
     search_ids,
-    stream,
     wait,
 )
-from sample import Sample, check_restore, check_upgrade, has, includes
+from sample import Sample, check_restart, check_restore, has, includes
 
 SEARCHES = "/v1/users/u1/searches"
-
-
-def create(site: Installation) -> dict[str, Any]:
-    site.start_store()
-    for number in range(48):
-        put(number, 500_000 + number)
-    site.catch_up()
-    site.start_services()
-    search = {"email": "u1@example.com", "zip": "98103"}
-    call("alerts", "PUT", f"{SEARCHES}/instant", search)
-    digest = {"when": "weekly", "hour": 9, "time_zone": "America/Chicago", "quiet": "22-7"}
-    call("alerts", "PUT", f"{SEARCHES}/weekly", search | digest)
-    site.run("cluster", "split", "1")
-    for number in range(12):
-        put(number, 450_000)
-    call("router", "DELETE", "/v1/listings/S20")
-    wait("the price cut is emailed", emails)
-    wait("the delete is indexed", lambda: search_ids() == set(listings()))
-    site.catch_up()
-    expected = {
-        "backup": listings(),
-        "tables": {table: site.sql(f"SELECT * FROM {table}") for table in TABLES},
-        "index": call("search", "GET", "/v1/search/status")["current"]["name"],
-        "searches": call("alerts", "GET", SEARCHES),
-        "emails": emails(),
-        "token": stream("now")[-1]["token"],
-    }
-    site.stop("search")
-    site.stop("alerts")
-    # A clean stop flushes the state store; the remaining changes exist only in the log.
-    site.stop("router")
-    site.stop("node")
-    site.start_store()
-    put(15, 400_000)
-    put(48, 400_000)
-    call("router", "DELETE", "/v1/listings/S21")
-    expected |= {"state": changes(), "later": changes(expected["token"])}
-    site.kill_store()
-    return expected
 
 
 def check_store(expected: Any) -> None:
     cluster = call("router", "GET", "/v1/cluster")
     # The system shard, the two initial shards and the one that was split off.
-    assert (cluster["format"], len(cluster["shards"])) == (2, 4), cluster
+    assert len(cluster["shards"]) == 4, cluster
     assert changes() == expected["state"]
     assert changes(expected["token"]) == expected["later"]
 
@@ -100,13 +56,12 @@ def check_search_and_alerts(site: Installation, expected: Any) -> None:
     # The released index has format 1. This directory delays the promotion of its replacement.
     obstacle = site.data / "search/current.new"
     obstacle.mkdir()
-    site.start_services()
+    site.start("search", "search --data search")
+    site.start("alerts", "alerts --data alerts --wait 1")
     index = call("search", "GET", "/v1/search/status")["current"]
     assert index["name"] == expected["index"], f"the released index does not serve: {index}"
-    # The release itself runs this check when the sample is created, and needs no new index.
-    if "outdated" in index:
-        query = "q=gardn+%22corner+house%22&city=Seattle&min_beds=3&bounds=47,-123,48,-122"
-        assert index["outdated"] and search_ids(query) == set(listings()) - {"S48"}
+    query = "q=gardn+%22corner+house%22&city=Seattle&min_beds=3&bounds=47,-123,48,-122"
+    assert index["outdated"] and search_ids(query) == set(listings()) - {"S48"}
     obstacle.rmdir()
     wait("search has caught up", lambda: search_ids() == set(listings()))
     wait("the new prices are indexed", lambda: search_ids("max_price=400000") == {"S15", "S48"})
@@ -120,17 +75,20 @@ def check_search_and_alerts(site: Installation, expected: Any) -> None:
     assert "u1@example.com" in request("alerts", "GET", link).text, "the old link is invalid"
 
 
-def check(site: Installation, expected: Any) -> set[str]:
+def check(site: Installation, expected: Any) -> None:
     site.start_store()
     check_store(expected)
     check_warehouse_and_backup(site, expected)
     check_search_and_alerts(site, expected)
-    check_upgrade(site)
+    check_restart(site)
     site.catch_up()
-    site.run("warehouse", "verify", "--at", "warehouse")
+    site.run("warehouse", "verify", "--warehouse", "warehouse")
     wait("search has caught up", lambda: search_ids() == set(listings()))
-    return set(contract.observe(site))
 
 
 if __name__ == "__main__":
-    Sample("format-2", "127.0.0.88", create, check).main(__doc__)
+    match sys.argv[1:]:
+        case ["check", programs]:
+            Sample("format-2", "127.0.0.88").check(Path(programs), check)
+        case _:
+            sys.exit(__doc__)

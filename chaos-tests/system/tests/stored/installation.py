@@ -15,12 +15,32 @@ from rigs.launcher import Process, until
 # The node's address is part of a sample, because the cluster map stores it. Each sample has its own
 # host, so that their tests can run concurrently; `Installation` selects it.
 host = ""
-SERVERS = """node router search alerts console ingest feed tls-router empty-node empty-router
-comps warehouse backup public-console postgres postgres-alerts restored-alerts relay
-provider pull acme-console serve""".split()
+# Samples store the ports of the node, the provider and `serve`.
+PORTS = {
+    "node": 25600,
+    "router": 25601,
+    "search": 25602,
+    "alerts": 25603,
+    "empty-node": 25608,
+    "empty-router": 25609,
+    "comps": 25610,
+    "warehouse": 25611,
+    "backup": 25612,
+    "public-console": 25613,
+    "postgres": 25614,
+    "postgres-alerts": 25615,
+    "restored-alerts": 25616,
+    "relay": 25617,
+    "provider": 25618,
+    "acme-console": 25620,
+    "serve": 25621,
+}
 TABLES = ["listing_changes", "listing_history", "zip_days"]
 # The tables store the member's name, which would otherwise be the host name.
-WAREHOUSE = "warehouse --to warehouse --member one"
+WAREHOUSE = "warehouse --warehouse warehouse --member one"
+ADMINISTRATOR = "admin@example.com"
+# Nodes raise a sample of an earlier format level to this one before they serve it.
+LOWEST_LEVEL_SERVED = 8
 TIMEOUT = 120
 
 
@@ -32,7 +52,7 @@ class Response(NamedTuple):
 
 
 def endpoint(server: str) -> tuple[str, int]:
-    return host, 25600 + SERVERS.index(server)
+    return host, PORTS[server]
 
 
 def address(server: str) -> str:
@@ -120,6 +140,19 @@ def search_ids(query: str = "q=garden") -> set[str]:
     return {hit["id"] for hit in found["hits"]}
 
 
+def link_token(server: str, email: str) -> str:
+    link = {"email": email, "url": "https://example.com/{token}", "send": False}
+    return str(call(server, "POST", "/v1/sign-in-links", link, status=202)["token"])
+
+
+def sign_in(email: str = ADMINISTRATOR) -> str:
+    """Returns the cookie of a new session of the public console."""
+    token = link_token("alerts", email)
+    response = request("public-console", "POST", "/auth/session", {"token": token})
+    assert response.status == 200, response
+    return response.cookie
+
+
 class Installation:
     """The processes that use one data directory. Leaving the context kills them."""
 
@@ -168,8 +201,7 @@ class Installation:
         return [json.loads(line) for line in output.splitlines() if line.startswith("{")]
 
     def start(self, server: str, command: str, probe: str = "/readyz") -> None:
-        # The console of 2d7497f passes this variable on, which makes its children exit.
-        parent = {} if server == "console" else {"PLATBOOK_PARENT": str(os.getpid())}
+        parent = {"PLATBOOK_PARENT": str(os.getpid())}
         args = [str(self.binary), *command.split(), "--listen", address(server)]
         process = self.processes[server] = Process(server, args, cwd=self.data, env=self.env | parent)
         process.await_ready(lambda: request(server, "GET", probe).status == 200, TIMEOUT)
@@ -185,19 +217,21 @@ class Installation:
         node = f"{prefix}node"
         limits = "--shards 2 --memory-max 268435456 --log-segment-bytes 8388608"
         self.start(node, f"node --id 1 --data {node} --peers 1={address(node)} {limits}")
-        self.start(f"{prefix}router", f"router --nodes {address(node)}")
+        router = f"{prefix}router"
+        self.start(router, f"router --nodes {address(node)}")
+        wait("the format level is served", lambda: call(router, "GET", "/v1/cluster")["format"] >= LOWEST_LEVEL_SERVED)
 
     def kill_store(self, prefix: str = "") -> None:
         self.kill(f"{prefix}router")
         self.kill(f"{prefix}node")
 
-    def start_services(self) -> None:
-        self.start("search", "search --data search")
-        self.start("alerts", "alerts --data alerts --wait 1")
+    def start_public_console(self) -> None:
+        flags = f"--sign-in --session-key {'0' * 32} --administrator {ADMINISTRATOR}"
+        self.start("public-console", f"console --alerts http://{address('alerts')} {flags}", "/healthz")
 
     def catch_up(self) -> None:
         self.run(*WAREHOUSE.split(), "--until-now")
         self.run("backup", "--to", "backup", "--until-now")
 
     def sql(self, query: str) -> list[Any]:
-        return self.run("sql", "--at", "warehouse", query)
+        return self.run("sql", "--warehouse", "warehouse", query)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Creates the sample that `chaos-tests/system/tests/it/stored.rs` opens, using the released binary.
 #
-#   chaos-tests/system/tests/stored/make.sh "$(ops/setup/released.sh)" chaos-tests/system/tests/stored/format-1.tar.gz
+#   chaos-tests/system/tests/stored/make.sh "$(ops/setup/released.sh 21cce93)" chaos-tests/system/tests/stored/format-1.tar.gz
 #
 # The archive has the data directories of three nodes and a queue, and that release's responses in
 # `expected/`. Node 3 is killed; the others stop cleanly. The addresses are fixed because the

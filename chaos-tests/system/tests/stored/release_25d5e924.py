@@ -1,10 +1,6 @@
-"""Creates the stored sample of release 25d5e924, or checks that other programs continue from it.
+"""Checks that the programs in a directory continue from the stored sample of release 25d5e924.
 
-    release_25d5e924.py create PROGRAMS    writes release-25d5e924.tar.gz and its contract
     release_25d5e924.py check PROGRAMS
-
-PROGRAMS is a directory; `ops/setup/released.sh --all 25d5e924` builds the release's programs.
-PYTHONPATH must have the Python client that belongs to them. `create` also needs `../python` there.
 
 The sample has the parts that `release_61b3f478.py` describes, with a node at format level 7. It adds
 a late message and its place in the history, suspects that only a sketch reveals, the checkpoints of
@@ -16,16 +12,13 @@ import shutil
 import ssl
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import contract
-from contract_eae539f import sign_in
 from installation import TIMEOUT, WAREHOUSE, Installation, address, call, request, wait
 from release_61b3f478 import FifthRelease
 from release_eae539f import ALERTS, DAY_SECONDS, USER, load
-from sample import includes
+from sample import Sample, includes
 
 from rigs.launcher import free_port
 
@@ -47,20 +40,6 @@ HOME = {
 }
 # Rankings that need the stored costs, the earlier listing of H2, and the cut that comps has seen.
 RANKINGS = {"zip=98120&back_on_market=true": "H2", "zip=98103&min_cuts=1&min_price=480000": "S3"}
-REQUESTS: list[tuple[Any, ...]] = [
-    ("router", "GET", "/v1/changes?live=false&mode=history&from=beginning&late=true"),
-    ("search", "GET", "/v1/search?sold_within_days=30&limit=1"),
-    ("comps", "GET", f"/v1/offers?zip=98120&{TERMS}&format=csv"),
-    ("console", "GET", f"/api/offers?zip=98120&{TERMS}&max_payment=9000"),
-    ("console", "GET", f"/api/report/H2?{TERMS}"),
-    ("console", "GET", "/api/home?zip=98103&set_area=1500&at=47.6,-122.3"),
-    ("console", "GET", "/api/operations/sources"),
-]
-COMMANDS = [
-    "plan --serve --listings 1M",
-    "plan --listings 10M --rate 100/s --daily 1M",
-    "load --dry-run home.csv",
-]
 
 
 class Certificate(NamedTuple):
@@ -112,8 +91,7 @@ def check_sketch() -> None:
 
 
 def checkpoints() -> dict[str, Any]:
-    # The release's ingester did not keep this checkpoint.
-    names = [name for name in call("router", "GET", "/v1/checkpoints")["names"] if not name.startswith("gap.")]
+    names = call("router", "GET", "/v1/checkpoints")["names"]
     assert sorted(name.split(".")[0] for name in names) == ["pull", "pull-budget", "watch"], names
     return {name: call("router", "GET", f"/v1/checkpoints/{name}") for name in names}
 
@@ -160,28 +138,13 @@ def create_certificate(site: Installation) -> Certificate:
     return certificate
 
 
-def check_certificate(site: Installation, released: Certificate) -> Iterator[str]:
+def check_certificate(site: Installation, released: Certificate) -> None:
     """The authority no longer exists, so the console cannot obtain another certificate."""
     assert served_certificate(site, released.directory_url, free_port()) == released.pem
-    yield from (fact for fact in contract.metrics("acme-console") if " metric " in fact)
     site.kill("acme-console")
 
 
-def facts(site: Installation) -> Iterator[str]:
-    yield from contract.responses(REQUESTS)
-    session = {"Cookie": sign_in("u1@example.com")}
-    yield from contract.responses([
-        ("public-console", "PUT", "/api/account/favourites/H1", None, session),
-        ("public-console", "GET", "/api/account/favourites", None, session),
-    ])
-    (site.data / "home.csv").write_text("ListingKey,PostalCode,ListPrice,Status\nK3,10004,1,Active\n")
-    yield from contract.outputs(site, COMMANDS)
-    yield from contract.columns(site, ["listing_corrections", "warehouse_progress"])
-
-
 class SixthRelease(FifthRelease):
-    level = 7
-    covers = (*FifthRelease.covers, "release-61b3f478")
     alerts_paths = (*FifthRelease.alerts_paths, "/v1/roster")
 
     def fill_store(self) -> None:
@@ -203,8 +166,6 @@ class SixthRelease(FifthRelease):
         first_sent = create_late_message()
         relist_home()
         released = super().create_additions(site)
-        # The previous contract has the filter of a group, in which `pull` then kept its position.
-        site.run("group", "create", "active", "--from", "now", "--status", "Active")
         for filters, key in RANKINGS.items():
             wait(f"comps ranks {key}", lambda: key in ranked(filters))
         return released | {
@@ -214,19 +175,21 @@ class SixthRelease(FifthRelease):
             "certificate": create_certificate(site),
         }
 
-    def check_additions(self, site: Installation, released: Any) -> Iterator[str]:
+    def check_additions(self, site: Installation, released: Any) -> None:
         assert checkpoints() == released["checkpoints"]
-        yield from super().check_additions(site, released)
+        super().check_additions(site, released)
         for filters, key in RANKINGS.items():
             assert key in ranked(filters), filters
         assert includes(ranked("zip=98120"), released["figures"])
-        # The released rows have no office, so this filter would miss them.
-        assert request("comps", "GET", f"/v1/offers?zip=98120&office=elm&{TERMS}").status == 400
+        self.check_office_filter()
         check_sketch()
-        yield from check_certificate(site, Certificate(*released["certificate"]))
-        yield from facts(site)
+        check_certificate(site, Certificate(*released["certificate"]))
         check_late_message(site, released["first_sent"])
+
+    def check_office_filter(self) -> None:
+        """The rows that comps stored have no office, so this filter would miss them."""
+        assert request("comps", "GET", f"/v1/offers?zip=98120&office=elm&{TERMS}").status == 400
 
 
 if __name__ == "__main__":
-    SixthRelease().main("release-25d5e924", "127.0.0.98", __doc__)
+    SixthRelease().main(Sample("release-25d5e924", "127.0.0.98"), __doc__)

@@ -1,11 +1,6 @@
-"""Creates the stored sample of release 61b3f478, or checks that other programs continue from it.
+"""Checks that the programs in a directory continue from the stored sample of release 61b3f478.
 
-    release_61b3f478.py create PROGRAMS    writes release-61b3f478.tar.gz and its contract
     release_61b3f478.py check PROGRAMS
-    release_61b3f478.py check-data PROGRAMS    omits the contract, which a later sample covers
-
-PROGRAMS is a directory; `ops/setup/released.sh --all 61b3f478` builds the release's programs.
-PYTHONPATH must have the Python client that belongs to them.
 
 The sample has the parts that `release_a201da72.py` describes, with a node at format level 6. It
 adds the position and a photo of `pull`, a forgotten listing, a shared link and a Python mirror.
@@ -18,22 +13,14 @@ from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from typing import Any
 
-import contract
 import platbook
-from contract_eae539f import sign_in
-from installation import Installation, address, call, endpoint, listings, request
+from installation import Installation, address, call, endpoint, listings, request, sign_in
 from release_a201da72 import FourthRelease
-from sample import check_restore, includes
+from sample import Sample, check_restore, includes
 
 from rigs.pull.provider import SECRET, Provider
 
 SHARED = {"listing": "S3", "edits": "area=1700"}
-COMMANDS = [
-    "suspects list",
-    "explain S3 -o ndjson",
-    "search garden --zip 98103",
-    "backup forget F2 --from backup",
-]
 
 
 @contextmanager
@@ -58,7 +45,7 @@ def create_position(site: Installation) -> dict[str, Any]:
     return {"listings": source.listings, "media": source.media}
 
 
-def check_position(site: Installation, released: Any) -> Iterator[str]:
+def check_position(site: Installation, released: Any) -> None:
     with provider(site) as (source, pull):
         source.listings = released["listings"]
         source.media = released["media"]
@@ -70,12 +57,9 @@ def check_position(site: Installation, released: Any) -> Iterator[str]:
             return page
 
         source.edit = keep
-        yield from contract.shape("platbook pull $", site.run(*pull.split(), "--until-now"))
+        site.run(*pull.split(), "--until-now")
         assert call("router", "GET", "/v1/listings/P2")["ListPrice"] == 450_000
         assert not any(b'"P3"' in page for page in pages), "pull copied again instead of resuming"
-        site.start("pull", pull)
-        yield from contract.metrics("pull")
-        site.kill("pull")
 
 
 def forget(site: Installation) -> dict[str, Any]:
@@ -104,8 +88,6 @@ def update_mirror(site: Installation) -> int:
 
 
 class FifthRelease(FourthRelease):
-    level = 6
-    covers: tuple[str, ...] = ("release-eae539f", "release-a201da72")
     env = {"PLATBOOK_PHOTOS": "photos"}
 
     def fill_store(self) -> None:
@@ -121,21 +103,13 @@ class FifthRelease(FourthRelease):
         [photo] = card["listing"]["Pictures"]
         return released | {"link": json.loads(link.text)["token"], "photo": photo}
 
-    def check_additions(self, site: Installation, released: Any) -> Iterator[str]:
-        yield from check_position(site, released["provider"])
+    def check_additions(self, site: Installation, released: Any) -> None:
+        check_position(site, released["provider"])
         assert request("public-console", "GET", released["photo"]).text.endswith("/img/front")
         assert includes(call("public-console", "GET", f"/api/shares/{released['link']}"), SHARED)
         assert update_mirror(site) < len(listings()), "the mirror read a new snapshot"
         check_restore(site, released["forgotten"]["listings"], "--at", released["forgotten"]["at"])
-        session = {"Cookie": sign_in("u6@example.com")}
-        yield from contract.responses([
-            ("public-console", "POST", "/api/account/shares", SHARED, session),
-            ("public-console", "GET", "/api/account/entries?kinds=notes,visits", None, session),
-            ("public-console", "GET", "/api/shares/missing"),
-        ])
-        site.env["PLATBOOK_SEARCH"] = f"http://{address('search')}"
-        yield from contract.outputs(site, COMMANDS)
 
 
 if __name__ == "__main__":
-    FifthRelease().main("release-61b3f478", "127.0.0.97", __doc__)
+    FifthRelease().main(Sample("release-61b3f478", "127.0.0.97"), __doc__)

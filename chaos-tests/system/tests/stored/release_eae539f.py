@@ -1,16 +1,14 @@
-"""Creates the stored sample of release eae539f, or checks that other programs continue from it.
+"""Checks that the programs in a directory continue from the stored sample of release eae539f.
 
-    release_eae539f.py create PROGRAMS    writes release-eae539f.tar.gz and its contract
     release_eae539f.py check PROGRAMS
-    release_eae539f.py check-data PROGRAMS    omits the contract, which a later sample covers
-
-PROGRAMS is a directory; `ops/setup/released.sh --all eae539f` builds the release's programs.
 
 The sample has a node at format level 4 with a split shard and two dictionaries, warehouse tables
 with their derivation state, a backup, a search index, the comps database, and the alerts state as a
 file, as a PostgreSQL dump and as a backup. The services were stopped three changes before the node
 was killed, so each must resume from its stored position. `expected.json` holds the release's own
 responses.
+
+The samples of later releases have the same parts, and add their own in a subclass of `Release`.
 """
 
 import email
@@ -20,14 +18,11 @@ import re
 import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-import contract_eae539f
-from contract import BOUNCE
-from contract_eae539f import NEW_TABLES, link_token, sign_in, start_public_console
 from installation import (
     TABLES,
     TIMEOUT,
@@ -38,17 +33,19 @@ from installation import (
     changes,
     emails,
     endpoint,
+    link_token,
     listing,
     listings,
     metric,
     put,
     request,
     search_ids,
+    sign_in,
     stream,
     wait,
 )
 from postgres import Database, postgres
-from sample import Sample, check_restore, check_upgrade, has, includes
+from sample import Sample, check_restart, check_restore, has, includes
 
 ALERTS = ["alerts", "postgres-alerts"]
 WEEKLY = {
@@ -62,14 +59,14 @@ USER = "/v1/users/u1"
 # The state that an alerts backup holds.
 ALERTS_PATHS = [f"{USER}/searches", f"{USER}/favourites", "/v1/suppressions"]
 STORE_PATHS = ["/v1/quarantine", "/v1/suspects", "/v1/zips/98103/listings?min_price=460000"]
+BOUNCE = "Final-Recipient: rfc822; u3@example.com\nAction: failed\nStatus: 5.1.1\n"
 DAY_SECONDS = 86_400
 
 
 class Release:
     """What differs between this release and later ones whose samples have the same parts."""
 
-    level = 4
-    covers: tuple[str, ...] = ()
+    tables: tuple[str, ...] = (*TABLES, "listing_events", "market_days")
     # Further paths of the alerts service and of the router whose responses must not change.
     alerts_paths: tuple[str, ...] = ()
     store_paths: tuple[str, ...] = ()
@@ -86,20 +83,17 @@ class Release:
         """Creates further parts while the services run, and returns what their check needs."""
         return {}
 
-    def check_additions(self, site: Installation, released: Any) -> Iterable[str]:
-        """Continues from those parts, and returns their contract."""
-        return ()
+    def check_additions(self, site: Installation, released: Any) -> None:
+        """Continues from those parts."""
 
-    def observe(self, site: Installation) -> set[str]:
-        return contract_eae539f.observe(site)
-
-    def main(self, name: str, host: str, usage: str | None) -> None:
-        sample = Sample(name, host, partial(create, self), partial(check, self), self.covers)
+    def main(self, sample: Sample, usage: str | None) -> None:
         match sys.argv[1:]:
-            case ["check-data", programs]:
-                sample._replace(check=partial(check, self, observes=False)).observe(Path(programs))
+            case ["create", programs]:
+                sample.create(Path(programs), partial(create, self))
+            case ["check", programs]:
+                sample.check(Path(programs), partial(check, self))
             case _:
-                sample.main(usage)
+                sys.exit(usage)
 
 
 def load(documents: list[Any]) -> None:
@@ -184,7 +178,7 @@ def create_alerts(release: Release, site: Installation, database: Database) -> d
     for number in range(12):
         put(number, 350_000 if number == 1 else 480_000)
     call("router", "DELETE", "/v1/listings/S20")
-    start_public_console(site)
+    site.start_public_console()
     expected: dict[str, Any] = {"cookie": sign_in(), "additions": release.create_additions(site)}
     site.stop("public-console")
     paths = [*ALERTS_PATHS, *release.alerts_paths]
@@ -234,7 +228,7 @@ def create(release: Release, site: Installation) -> dict[str, Any]:
     site.run("group", "create", "readers", "--from", "now")
     expected |= {
         "backup": listings(),
-        "tables": {table: site.sql(f"SELECT * FROM {table}") for table in TABLES + NEW_TABLES},
+        "tables": {table: site.sql(f"SELECT * FROM {table}") for table in release.tables},
         "index": call("search", "GET", "/v1/search/status")["current"],
         "comps": comps_state(),
         "estimate": call("comps", "GET", "/v1/estimates/S1")["estimate"],
@@ -284,10 +278,10 @@ def check_without_store(site: Installation, expected: Any) -> None:
         assert rows and includes(site.sql(f"SELECT * FROM {table}"), rows), table
 
 
-def check_store(release: Release, expected: Any) -> None:
+def check_store(expected: Any) -> None:
     cluster = call("router", "GET", "/v1/cluster")
     # The system shard, the two initial shards and the one that was split off.
-    assert (cluster["format"], len(cluster["shards"])) == (release.level, 4), cluster
+    assert len(cluster["shards"]) == 4, cluster
     assert includes(changes(), expected["state"]) and changes().keys() == expected["state"].keys()
     later = list(expected["later"].values())
     assert includes(list(changes(expected["token"]).values()), later)
@@ -305,8 +299,8 @@ def check_warehouse(site: Installation, expected: Any) -> None:
     )
     derived = metric("warehouse", "platbook_warehouse_derived_rows_total")
     assert derived <= len(expected["later"]), "the derived tables were rebuilt instead of continued"
-    site.run("warehouse", "verify", "--at", "warehouse")
-    site.run("warehouse", "compact", "--at", "warehouse")
+    site.run("warehouse", "verify", "--warehouse", "warehouse")
+    site.run("warehouse", "compact", "--warehouse", "warehouse")
     added = [
         {"id": key, "op": row["op"], "reason": "feed"} for key, row in expected["later"].items()
     ]
@@ -382,7 +376,7 @@ def check_alerts(site: Installation, expected: Any, links: dict[str, list[str]])
         wait(f"{server} sends the queued email", lambda: has_email(server, "instant", "S27"))
         wait(f"{server} emails the missed price cut", lambda: has_email(server, "instant", "S15"))
         assert includes(emails(server), released["emails"] + [{"search": "instant"}] * 2), server
-    start_public_console(site)
+    site.start_public_console()
     session = {"Cookie": expected["cookie"]}
     response = request("public-console", "GET", "/api/account/searches", headers=session)
     assert response.status == 200, f"the released session is invalid: {response}"
@@ -412,7 +406,7 @@ def check_digests(site: Installation, database: Database, expected: Any) -> None
         wait(f"{server} sends the digest", lambda: has_email(server, "weekly", "S3"))
 
 
-def check(release: Release, site: Installation, expected: Any, observes: bool = True) -> set[str]:
+def check(release: Release, site: Installation, expected: Any) -> None:
     site.env |= release.env
     links = {name: list(unsubscribe_links(site.data / f"{name}-mailbox")) for name in ALERTS}
     assert all(links.values()), links
@@ -422,7 +416,7 @@ def check(release: Release, site: Installation, expected: Any, observes: bool = 
         check_without_store(site, expected)
         site.start_store()
         start_alerts(site, database)
-        check_store(release, expected)
+        check_store(expected)
         check_restore(site, expected["backup"])
         site.start("backup", "backup --to backup --every 1")
         check_warehouse(site, expected)
@@ -435,14 +429,12 @@ def check(release: Release, site: Installation, expected: Any, observes: bool = 
         check_restore(site, listings())
         site.run("cluster", "verify")
         site.run("comps", "verify", "--comps", f"http://{address('comps')}")
-        facts = release.observe(site) if observes else set()
-        facts.update(release.check_additions(site, expected.get("additions")))
-        check_upgrade(site)
+        release.check_additions(site, expected.get("additions"))
+        check_restart(site)
         check_digests(site, database, expected)
         check_work_follows_its_home(release)
         stop_alerts(site)
-    return facts
 
 
 if __name__ == "__main__":
-    Release().main("release-eae539f", "127.0.0.95", __doc__)
+    Release().main(Sample("release-eae539f", "127.0.0.95"), __doc__)

@@ -1,10 +1,7 @@
-"""Creates the stored `platbook serve` of release 25d5e924, or checks that other programs run it.
+"""Checks that the programs in a directory run the stored `platbook serve` of release 25d5e924.
 
-    serve_25d5e924.py create PROGRAMS    writes serve-25d5e924.tar.gz and its contract
     serve_25d5e924.py check PROGRAMS
     serve_25d5e924.py check-restore PROGRAMS    rebuilds the server from its backup location
-
-PROGRAMS is a directory; `ops/setup/released.sh --all 25d5e924` builds the release's programs.
 
 The sample has a data directory, its backup location and the recovery key. The server has an
 administrator, a member with a search and a note, an open invitation, a removed member, a key of each
@@ -19,16 +16,14 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import contract
 import psycopg
-from installation import TIMEOUT, Installation, Response, address, endpoint, request, wait
+from installation import ADMINISTRATOR, TIMEOUT, Installation, Response, address, endpoint, request, wait
 from sample import Sample, includes
 
-ADMINISTRATOR = "admin@example.com"
 MEMBER = "member@example.com"
 INVITED = "invited@example.com"
 REMOVED = "removed@example.com"
@@ -42,8 +37,6 @@ HISTORY = "SELECT id, list_price FROM listing_changes"
 # Stands for the sample's own directory in the files that name it.
 PLACEHOLDER = "/platbook-sample"
 PROCESSES = "node router search comps alerts warehouse sql backup console".split()
-# The node must get its port back, so the sample uses ports that no other server chooses.
-FIRST_PORT = 65_100
 # A finding is emailed after three checks, which are a minute apart by default.
 SETTINGS = "[console]\ndoctor_every = 4\n"
 
@@ -64,6 +57,31 @@ class Caller(NamedTuple):
         response = self.request(method, path, body)
         assert response.status < 300, f"{method} {path}: {response}"
         return json.loads(response.text or "null")
+
+
+class Server:
+    """What differs between this release and later ones whose samples have the same parts."""
+
+    # The node must get its port back, so each sample uses ports that no other server chooses.
+    first_port = 65_100
+
+    def create_additions(self, administrator: Caller) -> Any:
+        """Creates further parts, which the backup must hold too, and returns what their check needs."""
+
+    def check_additions(self, administrator: Caller, released: Any) -> None:
+        """Checks those parts."""
+
+    def main(self, sample: Sample, restored_host: str, usage: str | None) -> None:
+        match sys.argv[1:]:
+            case ["create", programs]:
+                sample.create(Path(programs), partial(create, self))
+            case ["check", programs]:
+                sample.check(Path(programs), partial(check, self))
+            case ["check-restore", programs]:
+                # With a host of its own, this can run beside `check`.
+                sample._replace(host=restored_host).check(Path(programs), partial(check_restore, self))
+            case _:
+                sys.exit(usage)
 
 
 def holder(secret: str) -> Caller:
@@ -185,11 +203,11 @@ def await_backup(site: Installation) -> None:
     wait("every part is backed up", is_backed_up)
 
 
-def create(site: Installation) -> dict[str, Any]:
+def create(release: Server, site: Installation) -> dict[str, Any]:
     configure(site)
     server = site.data / "server"
     server.mkdir()
-    ports = {name: FIRST_PORT + number for number, name in enumerate(PROCESSES)}
+    ports = {name: release.first_port + number for number, name in enumerate(PROCESSES)}
     (server / "ports.json").write_text(json.dumps(ports))
     (server / "serve.toml").write_text(SETTINGS)
     site.run("serve", "--prepare", "--backup", str(site.data / "backup"), "--listen", address("serve"))
@@ -206,12 +224,14 @@ def create(site: Installation) -> dict[str, Any]:
     suspect = {"ListingKey": "S1", "PostalCode": ZIP, "ModificationTimestamp": "2100-01-01T00:00:00Z"}
     holder(keys["load"]).call("PUT", "/v1/listings/S1", suspect)
     member = create_members(site, administrator)
+    additions = release.create_additions(administrator)
     upload(administrator, "second.csv", range(6, 16))
     await_email(site, ADMINISTRATOR, "suspect")
     await_backup(site)
     expected = {
         "sessions": {ADMINISTRATOR: administrator, MEMBER: member},
         "keys": keys,
+        "additions": additions,
         "responses": {path: member.call("GET", path) for path in WORK},
         "members": administrator.call("GET", MEMBERS),
         "upload": administrator.call("GET", UPLOAD),
@@ -226,11 +246,12 @@ def create(site: Installation) -> dict[str, Any]:
     return expected
 
 
-def check_contents(expected: Any, administrator: Caller, member: Caller) -> None:
+def check_contents(release: Server, expected: Any, administrator: Caller, member: Caller) -> None:
     """Checks what the directory and the backup location both hold."""
     assert includes(administrator.call("GET", MEMBERS), expected["members"])
     for path, response in expected["responses"].items():
         assert includes(member.call("GET", path), response), path
+    release.check_additions(administrator, expected.get("additions"))
     assert member.request("GET", MEMBERS).status == 403
     assert request("serve", "POST", "/auth/link", {"email": REMOVED}).status == 403
     keys = expected["keys"]
@@ -261,44 +282,16 @@ def check_new_listing(site: Installation, expected: Any, member: Caller) -> None
     await_backup(site)
 
 
-def facts(site: Installation, expected: Any, administrator: Caller) -> Iterator[str]:
-    revision = administrator.call("GET", UPLOAD)["revision"]
-    own = [
-        ("GET", "/api/about", None),
-        ("GET", MEMBERS, None),
-        ("PUT", f"{MEMBERS}/new@example.com", {"administrator": True}),
-        ("DELETE", f"{MEMBERS}/new@example.com", None),
-        ("POST", "/api/keys", {"name": "new", "purpose": "read", "owner": MEMBER}),
-        ("DELETE", "/api/keys/missing", None),
-        ("GET", UPLOAD, None),
-        ("GET", f"{UPLOAD}/rejects", None),
-        ("POST", f"{UPLOAD}?revision={revision}", {"action": "discard"}),
-        ("PUT", f"{UPLOAD}?revision={revision}&offset=0", "late"),
-    ]
-    yield from contract.responses(("serve", *each, administrator.headers()) for each in own)
-    reader = holder(expected["keys"]["read"]).headers()
-    paths = ["/auth/key", "/v1/listings/U1", "/v1/search?q=sample", "/v1/groups"]
-    yield from contract.responses(("serve", "GET", path, None, reader) for path in paths)
-    yield from contract.responses([
-        ("serve", "GET", "/api/listings?ids=U1"),
-        ("serve", "POST", "/auth/setup", {"token": "0", "email": MEMBER}),
-    ])
-    report = json.loads(output(site, "doctor", "-o", "json"))
-    # The findings depend on the machine and on the moment.
-    del report["findings"]
-    yield from contract.shape("platbook doctor $", report)
-
-
-def check(site: Installation, expected: Any) -> set[str]:
+def check(release: Server, site: Installation, expected: Any) -> None:
     configure(site)
     server = site.data / "server"
     replace_directory(site, PLACEHOLDER, str(site.data))
     released = findings(site)
-    release = json.loads((server / "release.json").read_text())["release"]
+    version = json.loads((server / "release.json").read_text())["release"]
     start(site)
     administrator = Caller(*expected["sessions"][ADMINISTRATOR])
     member = Caller(*expected["sessions"][MEMBER])
-    check_contents(expected, administrator, member)
+    check_contents(release, expected, administrator, member)
     follow_link(site, INVITED).call("GET", WORK[0])
     # Without the suspect, the next check changes the record of findings.
     site.run("suspects", "clear", "S1")
@@ -311,15 +304,13 @@ def check(site: Installation, expected: Any) -> set[str]:
     assert [each.name for each in (site.data / "backup").iterdir()] == ["generation-1"]
     [series] = site.run("backup", "verify")
     assert (series["series"], series["faults"]) == (1, []), series
-    # The release's own programs run this check too, when they record the contract.
-    if not release.startswith(site.run("version")[0]["version"]):
-        assert (server / f"rollback/alerts-{release}.redb").exists(), "a rollback lacks its copy"
-    observed = set(facts(site, expected, administrator))
+    # The release's own programs can run this check too.
+    if not version.startswith(site.run("version")[0]["version"]):
+        assert (server / f"rollback/alerts-{version}.redb").exists(), "a rollback lacks its copy"
     site.stop("serve")
-    return observed
 
 
-def check_restore(site: Installation, expected: Any) -> set[str]:
+def check_restore(release: Server, site: Installation, expected: Any) -> None:
     configure(site)
     shutil.rmtree(site.data / "server")
     site.run("serve", "--prepare", "--restore", "backup", "--recovery-key", "recovery.key")
@@ -328,17 +319,10 @@ def check_restore(site: Installation, expected: Any) -> set[str]:
     for person in [ADMINISTRATOR, MEMBER]:
         assert request("serve", "POST", "/auth/link", {"email": person}).status == 202
     member = follow_link(site, MEMBER)
-    check_contents(expected, follow_link(site, ADMINISTRATOR), member)
+    check_contents(release, expected, follow_link(site, ADMINISTRATOR), member)
     check_new_listing(site, expected, member)
     site.stop("serve")
-    return set()
 
 
 if __name__ == "__main__":
-    sample = Sample("serve-25d5e924", "127.0.0.99", create, check)
-    match sys.argv[1:]:
-        case ["check-restore", programs]:
-            # With a host of its own, this can run beside `check`.
-            sample._replace(host="127.0.0.100", check=check_restore).observe(Path(programs))
-        case _:
-            sample.main(__doc__)
+    Server().main(Sample("serve-25d5e924", "127.0.0.99"), "127.0.0.100", __doc__)

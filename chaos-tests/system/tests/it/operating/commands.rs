@@ -3,7 +3,6 @@
 const TABLE_HEADER: &str = "\n| Argument | Default | Description |\n|---|---|---|\n";
 
 /// The flags that are listed once: a title, a command that has them, and their configuration keys.
-/// `tests/released/defaults.py` recognizes such a group by the last word of its title.
 const SHARED: [(&str, &str, &[&str]); 5] = [
     ("Connection flags", "get", &["router", "deadline_ms", "http1", "tls", "bearer_file"]),
     ("Output flags", "get", &["output"]),

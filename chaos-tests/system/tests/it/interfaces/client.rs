@@ -21,7 +21,7 @@ use crate::installation::{ZIPS, cluster, listing};
 type Done = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_released_client_method_works() -> Done {
+async fn every_client_method_works() -> Done {
     let dir = tempfile::tempdir()?;
     let cluster = cluster(dir.path()).await;
     let client = Client::builder(format!("http://{}", cluster.router_address))
@@ -149,7 +149,7 @@ async fn changes(client: Client) -> Done {
     Ok(())
 }
 
-/// Uses every released event variant and its fields.
+/// Uses every event variant and its fields.
 fn on_event(event: &Event) {
     match event {
         Event::Change(change) => on_change(change),
@@ -163,7 +163,7 @@ fn on_event(event: &Event) {
     }
 }
 
-/// Uses every released field of a change.
+/// Uses every field of a change.
 fn on_change(change: &Change) {
     let Change { shard, seq, what, id, zip, revision, at, .. } = change;
     let _: (&ShardId, &Seq, &ListingId, &Zip) = (shard, seq, id, zip);

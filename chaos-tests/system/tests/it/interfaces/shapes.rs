@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client that compares responses with the released contract.
+//! An HTTP/1.1 client that compares responses with their expected form.
 
 use bytes::Bytes;
 use http::{HeaderMap, Request};

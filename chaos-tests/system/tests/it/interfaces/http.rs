@@ -1,12 +1,12 @@
-//! Checks the methods, parameters, headers and response fields of every released route.
+//! Checks the methods, parameters, headers and response fields of the router's routes.
 
 use std::path::Path;
 
 use platbook_chaos_tests::Cluster;
 use serde_json::{Value, json};
 
+use super::shapes::{ANY, DECIMAL, HttpResponse, NUMBER, Server, TEXT, TRUTH};
 use crate::installation::{ZIPS, cluster, listing};
-use crate::released::contract::{ANY, DECIMAL, HttpResponse, NUMBER, Server, TEXT, TRUTH};
 
 const LINES: (&str, &str) = ("accept", "application/x-ndjson");
 
@@ -17,7 +17,7 @@ async fn start(dir: &Path) -> (Cluster, Server) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_keeps_its_response_format() {
+async fn every_route_has_its_response_format() {
     let dir = tempfile::tempdir().expect("a directory");
     let (cluster, router) = start(dir.path()).await;
     processes(&cluster, &router).await;
@@ -111,7 +111,7 @@ async fn by_id(router: &Server) {
     assert_eq!(headers, ["application/json", "no-cache", ZIPS[0]]);
     let known = [("if-none-match", one.header("etag"))];
     assert_eq!(router.ask("GET /v1/listings/L00003", &known, "").await.status, 304);
-    let path = "/v1/listings?ids=L00006,none,L00003&fields=ListPrice&consistency=lease";
+    let path = "/v1/listings?ids=L00006,none,L00003&fields=ListPrice";
     let prices = json!([{"ListPrice": 600}, null, {"ListPrice": 300}]);
     assert_eq!(router.get(path).await.json(), prices);
 }
@@ -131,7 +131,7 @@ async fn zips(router: &Server) {
 
     let first = router.ask(&format!("GET {path}?limit=2&fields=ListingKey"), &[LINES], "").await;
     assert_eq!(first.lines(), [json!({"ListingKey": "L00000"}), json!({"ListingKey": "L00003"})]);
-    let rest = format!("{path}?cursor={}&consistency=lease", first.header("platbook-next"));
+    let rest = format!("{path}?cursor={}", first.header("platbook-next"));
     assert_eq!(router.get(&rest).await.json().as_array().map(Vec::len), Some(2));
     for (filter, count) in [
         ("min_price=300&max_price=599", 1),

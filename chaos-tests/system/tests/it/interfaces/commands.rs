@@ -1,13 +1,13 @@
-//! Checks the piped output and exit codes of the released commands.
+//! Checks the piped output and exit codes of the store's commands.
 
 use std::path::Path;
 
 use platbook_chaos_tests::Cluster;
 use serde_json::{Value, json};
 
+use super::platbook;
+use super::shapes::{ANY, DECIMAL, NUMBER, TEXT, fits};
 use crate::installation::{ZIPS, cluster, listing};
-use crate::released::contract::{ANY, DECIMAL, NUMBER, TEXT, fits};
-use crate::released::flags::platbook;
 
 /// Runs a space-separated command line against the cluster.
 fn run(cluster: &Cluster, words: &str) -> (Option<i32>, Vec<Value>, String) {
@@ -48,7 +48,7 @@ fn write_files(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_command_keeps_its_output_and_exit_code() {
+async fn every_command_has_its_output_and_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = cluster(dir.path()).await;
     write_files(dir.path());

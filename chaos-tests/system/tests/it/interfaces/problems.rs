@@ -1,4 +1,4 @@
-//! Checks the status of every released error code, and triggers those that a client can cause.
+//! Triggers the error codes that a client can cause.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,68 +10,8 @@ use platbook_chaos_tests::{Process, Program, http, wait};
 use platbook_protocol::problem::Code;
 use serde_json::{Value, json};
 
+use super::shapes::{HttpResponse, Server, TEXT};
 use crate::installation::{ZIPS, cluster, listing};
-use crate::released::contract::{HttpResponse, Server, TEXT};
-
-const CODES: [(&str, u16); 57] = [
-    ("bad_json", 400),
-    ("bad_utf8", 400),
-    ("no_id", 400),
-    ("bad_id", 400),
-    ("id_too_long", 400),
-    ("id_mismatch", 400),
-    ("no_listing", 400),
-    ("listing_too_large", 413),
-    ("too_deep", 400),
-    ("bad_field", 400),
-    ("unknown_op", 400),
-    ("no_sequence", 400),
-    ("too_old", 409),
-    ("pointer_missing", 422),
-    ("sent_in_future", 400),
-    ("bad_zip", 400),
-    ("bad_query", 400),
-    ("impossible_filter", 400),
-    ("unknown_mode", 400),
-    ("bad_header", 400),
-    ("bad_cursor", 400),
-    ("body_too_large", 413),
-    ("too_many_ids", 400),
-    ("header_too_large", 431),
-    ("bad_token", 400),
-    ("token_too_long", 400),
-    ("token_version", 400),
-    ("token_cluster", 400),
-    ("token_scope", 400),
-    ("token_incarnation", 410),
-    ("token_future", 400),
-    ("token_too_old", 410),
-    ("bad_group", 400),
-    ("group_not_found", 404),
-    ("group_exists", 409),
-    ("group_full", 409),
-    ("stale_generation", 409),
-    ("ack_past_delivery", 400),
-    ("unauthorized", 401),
-    ("forbidden", 403),
-    ("not_found", 404),
-    ("method_not_allowed", 405),
-    ("not_acceptable", 406),
-    ("unsupported_media_type", 415),
-    ("http_version", 505),
-    ("request_timeout", 408),
-    ("listing_not_found", 404),
-    ("precondition_failed", 412),
-    ("overloaded", 429),
-    ("not_ready", 503),
-    ("shard_unavailable", 503),
-    ("outcome_unknown", 504),
-    ("disk_full", 507),
-    ("quarantine_full", 507),
-    ("internal", 500),
-    ("tls_required", 400),
-    ("earlier_release", 409),
-];
 
 /// Invalid requests without a body, and their error codes.
 const REFUSED: [(&str, &str); 17] = [
@@ -104,22 +44,15 @@ const HEADERS: [(&str, &str, &str, &str); 6] = [
     ("PUT /v1/listings/a", "content-encoding", "compress", "unsupported_media_type"),
 ];
 
-#[test]
-fn every_code_keeps_its_name_and_status() {
-    for (name, status) in CODES {
-        assert_eq!(Code::try_parse(name).map(Code::status), Some(status), "{name}");
-    }
-}
-
 /// Asserts the error code and status, and returns the problem details.
 fn refused(response: &HttpResponse, code: &str) -> Value {
-    let (_, status) = CODES.iter().find(|(name, _)| *name == code).expect("a code of the list");
+    let status = Code::try_parse(code).expect("a known code").status();
     assert_eq!(response.header("content-type"), "application/problem+json", "{response:?}");
     let (title, detail) = (TEXT, TEXT);
     let problem = json!({
         "type": "about:blank", "title": title, "status": status, "code": code, "detail": detail,
     });
-    response.is(*status, problem)
+    response.is(status, problem)
 }
 
 #[tokio::test(flavor = "multi_thread")]
