@@ -344,7 +344,7 @@ async fn the_remaining_retention_of_a_stalled_group_runs_out() {
 /// `stored/format-3.sh` describes and creates the sample.
 #[tokio::test]
 async fn a_stored_format_3_log_replays_with_its_marker_retention() {
-    assert_eq!(replay_sample(3).await, [3, 0], "two listings and a marker, without metadata");
+    assert_eq!(replay_sample(3).await, [3, 3], "two listings and a marker, which gain metadata");
 }
 
 /// `stored/format-4.sh` describes and creates the sample.
@@ -427,6 +427,13 @@ async fn replay_sample(format: u32) -> [usize; 2] {
         assert_eq!(snapshot.matches(r#""op":"upsert""#).count(), 2, "{snapshot}");
     }
 
+    // Rows gain their metadata in the background, and the ledger counts them afterwards.
+    let counted = wait::until("the ledger covers every key", TIMEOUT, async || {
+        let scrape = Scrape::of(address).await.map_err(|error| error.to_string())?;
+        let uncounted = scrape.sum("platbook_node_replicas_uncounted", "");
+        (uncounted == 0.0).then_some(()).ok_or(format!("{uncounted} replicas are not counted"))
+    });
+    counted.await.expect("the sample is migrated");
     node.terminate(TIMEOUT).await.expect("the node stops");
     let count = |kind| {
         let list = ["debug", "keys", "--data", &data, "--list", "--kind", kind, "-o", "ndjson"];
