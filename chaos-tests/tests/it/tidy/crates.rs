@@ -8,75 +8,30 @@ use serde_json::Value;
 
 use crate::tidy::Finding;
 
-/// The workspace crates that each crate may depend on, without the prefix `platbook-`. This is the
-/// layering in `docs/internals/code-map.md`; a crate that is missing here is a finding.
-const MAY_USE: &[(&str, &str)] = &[
-    ("protocol", ""),
-    ("tls", ""),
-    ("http", "tls"),
-    ("aws", ""),
-    ("input", ""),
-    ("program", "server"),
-    ("engine", "protocol"),
-    ("server", "protocol tls http"),
-    ("api", "protocol server"),
-    ("health", "protocol"),
-    ("public", "protocol api server tls http"),
-    ("placement", "protocol"),
-    ("node", "protocol placement engine server tls"),
-    ("client", "protocol tls"),
-    ("router", "protocol input listing api server tls"),
-    ("ingest", "protocol client input source listing server tls http aws watch"),
-    ("pull", "protocol client source listing storage http server program runtime watch"),
-    ("source", "protocol input listing"),
-    ("watch", "protocol client listing server http tls"),
-    ("listing", "protocol"),
-    ("runtime", "protocol client server program http tls"),
-    ("delta", ""),
-    ("storage", "http aws"),
-    ("criteria", "protocol client api listing"),
-    ("backup", "protocol client storage server program runtime"),
-    ("kafka", "protocol client aws http server program runtime"),
-    ("warehouse", "protocol input source client delta storage server program runtime listing"),
-    ("sql", "tls http protocol delta storage warehouse server program listing"),
-    ("search", "protocol criteria client tls http aws api server program runtime listing"),
-    ("alerts", BY_SERVICES),
-    (
-        "console",
-        "protocol health criteria client tls http api server program runtime listing storage \
-         valuation comps-api public",
-    ),
-    ("valuation", "listing"),
-    ("comps-api", "criteria listing program valuation"),
-    (
-        "comps",
-        "protocol criteria client tls http api server program runtime listing input source \
-         valuation comps-api",
-    ),
-    ("demo-data", ""),
-    ("chaos-tests", "protocol client input node router ingest demo-data"),
-    ("sim", "protocol engine node router server chaos-tests"),
-    ("conformance", "chaos-tests"),
-    ("system-tests", ""),
-    ("bench", "protocol client engine ingest chaos-tests program"),
-    (
-        "platbook",
-        "protocol client input engine node router ingest server tls http chaos-tests program \
-         health listing source watch",
-    ),
-];
+/// The folder of the test harness, the simulator and the benchmarks.
+const WORKSHOP: &str = "chaos-tests";
+/// The folders of the store's servers.
+const STORE: [&str; 3] = ["engine", "node", "router"];
+/// The folder of the `platbook` command, which runs those servers.
+const COMMAND: &str = "ops";
 
-/// The permitted dependencies of the sinks that serve an HTTP API.
-const BY_SERVICES: &str =
-    "protocol health criteria client tls http api server program runtime listing storage";
-
-fn short(name: &str) -> &str {
-    name.strip_prefix("platbook-").unwrap_or(name)
+/// Returns why a crate in the top-level folder `user` may not link one in `used`, if it may not.
+fn objection(user: &str, used: &str) -> Option<&'static str> {
+    if user == WORKSHOP {
+        None
+    } else if used == WORKSHOP {
+        Some("move what the product needs out of the test harness")
+    } else if STORE.contains(&used) && !STORE.contains(&user) && user != COMMAND {
+        Some("use the store through the client")
+    } else {
+        None
+    }
 }
 
 /// Libraries that each crate must not link. In particular, stateless processes exclude the storage
-/// engine and Raft.
-const NEVER_LINKS: [(&str, &[&str]); 9] = [
+/// engine and Raft, and a change to the parser recompiles neither of those.
+const NEVER_LINKS: [(&str, &[&str]); 10] = [
+    ("platbook-node", &["platbook-parser"]),
     ("platbook-protocol", &["tokio", "librocksdb-sys", "openraft"]),
     ("platbook-placement", &["tokio", "librocksdb-sys", "openraft"]),
     ("platbook-input", &["tokio", "http", "socket2"]),
@@ -90,7 +45,8 @@ const NEVER_LINKS: [(&str, &[&str]); 9] = [
 
 /// Crate names and their normal dependencies (not those of tests and build scripts), resolved.
 pub(crate) struct Graph {
-    members: BTreeSet<String>,
+    /// The top-level folder of each crate of the workspace.
+    folders: BTreeMap<String, String>,
     uses: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -125,24 +81,29 @@ impl Graph {
                 (name(&node["id"]), normal.map(|dep| name(&dep["pkg"])).collect())
             })
             .collect();
-        let members = list(&metadata["workspace_members"]).iter().map(name).collect();
-        Graph { members, uses }
+        let (root, members) =
+            (text(&metadata["workspace_root"]), list(&metadata["workspace_members"]));
+        let folder = |package: &Value| {
+            let manifest = text(&package["manifest_path"]);
+            let inside = manifest.strip_prefix(&root).expect("a member is in the workspace");
+            inside.split('/').nth(1).expect("a member has a folder").to_string()
+        };
+        let folders = list(&metadata["packages"])
+            .iter()
+            .filter(|package| members.contains(&package["id"]))
+            .map(|package| (text(&package["name"]), folder(package)))
+            .collect();
+        Graph { folders, uses }
     }
 
     /// Reports dependencies that violate the layering, and banned transitive dependencies.
     pub(crate) fn check(&self) -> Vec<Finding> {
         let mut found = Vec::new();
-        for member in &self.members {
-            let Some((_, allowed)) = MAY_USE.iter().find(|(name, _)| *name == short(member)) else {
-                let broken = "is not assigned to a layer".to_string();
-                let remedy = "add it to docs/internals/code-map.md and to MAY_USE";
-                found.push(Finding { place: member.clone(), broken, remedy });
-                continue;
-            };
-            for used in self.direct(member).filter(|used| self.members.contains(*used)) {
-                if !allowed.split(' ').any(|name| name == short(used)) {
-                    let broken = format!("depends on `{used}`");
-                    let remedy = "invert the dependency, or move shared code to a lower layer";
+        for (member, folder) in &self.folders {
+            for linked in self.reachable(member) {
+                let used = self.folders.get(linked);
+                if let Some(remedy) = used.and_then(|used| objection(folder, used)) {
+                    let broken = format!("links `{linked}`");
                     found.push(Finding { place: member.clone(), broken, remedy });
                 }
             }
@@ -185,36 +146,46 @@ fn host_triple() -> String {
 mod tests {
     use super::*;
 
-    fn graph(edges: &[(&str, &[&str])]) -> Graph {
-        let members = edges.iter().map(|(name, _)| (*name).to_string());
-        let uses = edges.iter().map(|(name, used)| {
-            ((*name).to_string(), used.iter().map(|used| (*used).to_string()).collect())
-        });
-        Graph {
-            members: members.filter(|n| n.starts_with("platbook")).collect(),
-            uses: uses.collect(),
+    /// Checks crates that are given by name, folder and dependencies. A library has no folder.
+    fn broken(crates: &[(&str, &str, &[&str])]) -> Vec<String> {
+        let mut graph = Graph { folders: BTreeMap::new(), uses: BTreeMap::new() };
+        for &(name, folder, used) in crates {
+            graph.uses.insert(name.into(), used.iter().map(|&used| used.into()).collect());
+            if !folder.is_empty() {
+                graph.folders.insert(name.into(), folder.into());
+            }
         }
-    }
-
-    fn broken(edges: &[(&str, &[&str])]) -> Vec<String> {
-        graph(edges).check().iter().map(|f| format!("{} {}", f.place, f.broken)).collect()
+        graph.check().iter().map(|f| format!("{} {}", f.place, f.broken)).collect()
     }
 
     #[test]
-    fn a_layering_violation_is_detected() {
-        let fine = broken(&[("platbook-node", &["platbook-engine"]), ("platbook-engine", &[])]);
-        assert_eq!(fine, [] as [&str; 0]);
-        let turned = broken(&[("platbook-engine", &["platbook-node"]), ("platbook-node", &[])]);
-        assert_eq!(turned, ["platbook-engine depends on `platbook-node`"]);
-        assert_eq!(broken(&[("platbook-x", &[])]), ["platbook-x is not assigned to a layer"]);
+    fn only_the_command_and_the_workshop_link_the_servers_of_the_store() {
+        let found = broken(&[
+            ("engine", "engine", &[]),
+            ("node", "node", &["engine"]),
+            ("cli", "ops", &["node"]),
+            ("sim", "chaos-tests", &["node"]),
+            ("search", "services", &["cli"]),
+        ]);
+        assert_eq!(found, ["search links `engine`", "search links `node`"]);
+    }
+
+    #[test]
+    fn only_the_workshop_links_the_workshop() {
+        let found = broken(&[
+            ("harness", "chaos-tests", &[]),
+            ("bench", "chaos-tests", &["harness"]),
+            ("cli", "ops", &["harness"]),
+        ]);
+        assert_eq!(found, ["cli links `harness`"]);
     }
 
     #[test]
     fn a_storage_engine_behind_two_hops_is_found() {
         let found = broken(&[
-            ("platbook-router", &["a"]),
-            ("a", &["rocksdb"]),
-            ("rocksdb", &["librocksdb-sys"]),
+            ("platbook-router", "router", &["a"]),
+            ("a", "", &["rocksdb"]),
+            ("rocksdb", "", &["librocksdb-sys"]),
         ]);
         assert_eq!(found, ["platbook-router links `librocksdb-sys`"]);
     }
@@ -224,8 +195,10 @@ mod tests {
         let kind = |kind: Value| serde_json::json!([{ "kind": kind }]);
         let metadata = serde_json::json!({
             "packages": [
-                {"id": "1", "name": "a"}, {"id": "2", "name": "b"}, {"id": "3", "name": "c"},
+                {"id": "1", "name": "a", "manifest_path": "/w/a/Cargo.toml"},
+                {"id": "2", "name": "b"}, {"id": "3", "name": "c"},
             ],
+            "workspace_root": "/w",
             "workspace_members": ["1"],
             "resolve": {"nodes": [{"id": "1", "deps": [
                 {"pkg": "2", "dep_kinds": kind(Value::Null)},
