@@ -51,7 +51,9 @@ impl Unclear {
             Err(_) => message.into(),
         };
         let record = Record::read(mapping(), &body);
-        for flag in record.iter().flat_map(display_flags).filter(|flag| !flag.is_clear) {
+        for flag in
+            record.iter().flat_map(|record| record.display_flags()).filter(|flag| !flag.is_clear)
+        {
             if self.0.len() < COLUMNS_SHOWN_MAX {
                 let example = || Example { raw: format!("{:.40}", flag.raw), entry: entry(flag) };
                 self.0.entry(flag.pointer.clone()).or_insert_with(example);

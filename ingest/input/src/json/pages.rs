@@ -124,7 +124,7 @@ mod tests {
         };
         let second = Page { has_more: true, ..Page::default() };
         let third = Page { records: 1, total: Some(7), ..Page::default() };
-        assert_eq!(text.pages(), [first, second, third]);
-        assert_eq!(r#"[{"ListingKey":"a","total":5}]"#.pages(), []);
+        assert_eq!(pages(text), [first, second, third]);
+        assert_eq!(pages(r#"[{"ListingKey":"a","total":5}]"#), []);
     }
 }

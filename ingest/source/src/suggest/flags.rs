@@ -28,7 +28,7 @@ pub(super) struct FlagColumns(BTreeMap<String, Column>);
 impl FlagColumns {
     pub(super) fn add(&mut self, listing: &str) {
         let record = Record::read(platbook_listing::mapping(), listing.as_bytes());
-        for flag in record.iter().flat_map(display_flags) {
+        for flag in record.iter().flat_map(|record| record.display_flags()) {
             if self.0.len() == COLUMNS_MAX && !self.0.contains_key(&flag.pointer) {
                 continue;
             }
