@@ -146,7 +146,7 @@ impl Ingester {
         let source = queue_source(&config.queue.queue_url);
         let shared = Shared {
             watch: Watch::new(&source, router.clone()),
-            horizon: Horizon::new(&source, mapping.as_ref().map_or("", prefix_of)),
+            horizon: Horizon::new(&source, mapping.as_ref().map_or("", SourceMapping::id_prefix)),
             buckets: Buckets::default(),
             hold: Hold::default(),
             queue,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use platbook_storage::corrections::Erasure;
+use platbook_storage::Erasure;
 
 use super::store::{Sent, Store};
 use super::*;
