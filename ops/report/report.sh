@@ -8,7 +8,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 tools=${PLATBOOK_CACHE:-$HOME/.cache/platbook}/report
-wanted="markdown-it@15.0.3 mermaid@13.0.0 playwright-core@1.66.1"
+wanted="markdown-it@15.3.0 mermaid@13.0.0 playwright-core@1.66.1"
 if [ "$(cat "$tools/installed.txt" 2>/dev/null)" != "$wanted" ]; then
     echo "report: installing its tools into $tools" >&2
     rm -rf "$tools"

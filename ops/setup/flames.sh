@@ -9,7 +9,7 @@ set -euo pipefail
 platbook=$(realpath "$1")
 out=$2
 cache=${PLATBOOK_CACHE:-$HOME/.cache/platbook}
-version=0.12.7
+version=0.12.8
 # Router user time, in clock ticks, after which warm-up and dictionary training are complete.
 warm=300
 seconds=6

@@ -130,7 +130,7 @@ link_rigs() {
 
 # Installs the console's browser test tools, its linter, and TypeScript with the libraries' types.
 browser_tools() {
-    local wanted="playwright-core@1.66.1 axe-core@4.14.2 oidc-provider@9.17.0" place="$cache/browser"
+    local wanted="playwright-core@1.66.1 axe-core@4.14.2 oidc-provider@9.18.0" place="$cache/browser"
     wanted+=" @biomejs/biome@2.6.13 typescript@7.1.2 lit-html@3.3.3 uplot@1.6.32"
     wanted+=" @types/leaflet@1.9.23 @types/topojson-client@3.1.5"
     [ "$(cat "$place/installed.txt" 2>/dev/null)" = "$wanted" ] && return 0
