@@ -57,8 +57,6 @@ FUZZ_SECONDS ?= 300
 TARGETS ?=
 # `make bench QUICK=1` runs one short round and does not update the documentation.
 QUICK ?=
-# `make smoke RECORD=1` records a new baseline, after an intended slowdown or a hardware change.
-RECORD ?=
 # `make test-changed`: the commit to compare with, and SHOW=1 to print the selection without running it.
 BASE ?=
 SHOW ?=
@@ -104,9 +102,6 @@ PRIVILEGED := $(TEST) --test system -- --ignored --test-threads 2 disk:: start::
 FAULT_STEP := "privileged and simulation" \
     'nice -n 19 $(SIM) swarm --seeds 24 --twice 2 & status=0; \
      { ops/ci/privileged.sh --if-permitted $(PRIVILEGED); } || status=$$?; wait $$!; exit $$status'
-SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etcd.sh) --quick \
-    --rounds $(if $(RECORD),3,2) --without live,restart,queue,other-reads \
-    $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
 SIM_STEP := "simulator" "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
     ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet"
 # Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
@@ -175,12 +170,11 @@ test: setup-programs ## Run every lint, and the tests of every crate and service
 	    $(BUILD_STEP) $(QUICK_STEPS) \
 	    "tests"      '$(call TIER,quick)'
 
-test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator, speed
+test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test-long" $(BUILD_STEP) \
 	    "tests"      '$(call TIER,long,--ignore-default-filter -E "not default()")' \
 	    $(SIM_STEP) \
-	    $(FAULT_STEP) \
-	    "speed"      '$(SMOKE)'
+	    $(FAULT_STEP)
 
 test-changed: $(if $(SHOW),,setup-programs) ## Lint and test what has changed since `make test` passed, in both tiers (BASE=COMMIT, SHOW=1)
 	@python3 ops/ci/changed.py $(if $(BASE),"$(BASE)")
@@ -190,8 +184,7 @@ ifeq ($(SHOW),)
 	    "tests"      '$(call CHANGED_TIER,quick,default())' \
 	    "long tests" '$(call CHANGED_TIER,long,not default())' \
 	    $(SIM_STEP) \
-	    $(FAULT_STEP) \
-	    "speed"      '$(SMOKE)'
+	    $(FAULT_STEP)
 endif
 
 record-tests: ## Record each test's CPU time and programs from the last runs (TIERS="quick long")
@@ -347,10 +340,9 @@ flink: setup build ## Read the Kafka bridge's Debezium events with Flink (needs 
 
 ##@ Benchmarks
 
-bench: setup build-bench ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
+bench: setup build-bench ## Compare with PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
 	@platbook="$(CARGO_TARGET_DIR)/dist/platbook"; \
-	    etcd=$$(ops/setup/etcd.sh); nats=$$(ops/setup/nats.sh); postgres=$$(ops/setup/postgresql.sh); \
-	    "$$platbook" bench compare --etcd "$$etcd" --nats "$$nats" --postgres "$$postgres" -o table \
+	    "$$platbook" bench compare --postgres "$$(ops/setup/postgresql.sh)" -o table \
 	        $(if $(QUICK),--quick,--docs docs) $(ARGS); \
 	    $(if $(QUICK),:,"$$platbook" bench readers --check -o table)
 
@@ -399,10 +391,6 @@ bench-growth: setup build-bench ## Measure scaling by listings, shards and nodes
 
 flames: setup build-bench ## Record flame graphs of the write path in docs/benchmarks
 	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/dist/platbook" docs/benchmarks
-
-smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
-	@$(BUILD) $(BENCH_PROGRAMS)
-	@$(SMOKE)
 
 # Former names.
 .PHONY: bench-kafka bench-search bench-warehouse-costs rehearsal rehearsal-failover streams

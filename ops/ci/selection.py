@@ -129,21 +129,19 @@ def select(changed: Collection[str], packages: Sequence[Package], sources: Mappi
         elif used := package.test_dependencies & compiled.keys():
             selection.tests[Tests(package.name)] = f"its tests depend on {min(used)}"
     selection.tests = tests_reading(changed, packages, sources) | selection.tests
-    selection.skipped_steps = skipped_steps(changed, selection.tests, selection.programs)
+    selection.skipped_steps = skipped_steps(changed, selection.tests)
     if not compiled:
         selection.skipped_steps.add("doc tests")
     return selection
 
 
-def skipped_steps(changed: Collection[str], tests: Collection[Tests], programs: Collection[str]) -> set[str]:
+def skipped_steps(changed: Collection[str], tests: Collection[Tests]) -> set[str]:
     """Returns the names of the Makefile's steps that cannot be affected. Every other step runs."""
     skipped = {step for step, patterns in LINTS.items() if not any(matches(path, patterns) for path in changed)}
     privileged = [Tests(COMMAND, module) for module in ("", "chaos", "disk", "start")]
     # The second step runs the simulator that the first one builds.
     if not any(one in tests for one in [Tests("platbook-sim"), *privileged]):
         skipped |= {"simulator", "privileged and simulation"}
-    if COMMAND not in programs and "platbook-bench" not in programs and "docs/benchmarks/smoke.json" not in changed:
-        skipped.add("speed")
     return skipped
 
 

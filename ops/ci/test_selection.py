@@ -106,7 +106,7 @@ class Files(unittest.TestCase):
 class Steps(unittest.TestCase):
     def test_a_sink_needs_no_simulation_and_no_other_language(self) -> None:
         skipped = select(["services/search/src/index.rs"], PACKAGES, SOURCES).skipped_steps
-        self.assertEqual(skipped, {"web", "python", "simulator", "privileged and simulation", "speed"})
+        self.assertEqual(skipped, {"web", "python", "simulator", "privileged and simulation"})
 
     def test_the_store_needs_every_step_for_rust(self) -> None:
         self.assertEqual(select(["node/src/lib.rs"], PACKAGES, SOURCES).skipped_steps, {"web", "python"})

@@ -1,4 +1,4 @@
-//! `platbook bench ingest`: measures durable writes, optionally alternating with etcd.
+//! `platbook bench ingest`: measures durable writes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,8 +10,7 @@ use platbook_program::table::{self, Column};
 use serde_json::{Value, json};
 
 use super::bodies::{Bodies, compression};
-use super::drive::{Listing, Measured, Sink, drive};
-use super::etcd::Etcd;
+use super::drive::{Listing, Measured, drive};
 use super::store::Store;
 use super::usage::{self, Servers, Usage};
 
@@ -20,6 +19,7 @@ const WARM_UP_BYTES: usize = 8 << 20;
 /// Batch size of the warm-up, which is not measured.
 const WARM_UP_BATCH: usize = 100;
 const WARM_UP_CLIENTS: usize = 8;
+const WARM_UP_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Arguments of `platbook bench ingest`.
 #[derive(Clone, Debug, clap::Args)]
@@ -53,13 +53,6 @@ pub(crate) struct IngestArgs {
     /// Time limit for each round, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     seconds: u64,
-    /// Also measure etcd, using this executable
-    #[arg(long, value_name = "FILE")]
-    etcd: Option<PathBuf>,
-    /// Client count and batch size for etcd
-    #[arg(long, value_name = "CLIENTS,BATCH", value_delimiter = ',', num_args = 1)]
-    #[arg(default_value = "256,1")]
-    etcd_shape: Vec<usize>,
     /// Random seed for the generated listings
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -76,11 +69,11 @@ impl IngestArgs {
     }
 }
 
-/// A system and its benchmark configuration.
+/// One configuration of Platbook.
 #[derive(Clone, Debug)]
-enum System {
-    Platbook { shards: u32, is_encrypted: bool },
-    Etcd { binary: PathBuf },
+struct System {
+    shards: u32,
+    is_encrypted: bool,
 }
 
 /// One round of one system.
@@ -91,7 +84,7 @@ struct Round {
     load_cpu: Duration,
     peak_bytes: u64,
     disk_bytes: u64,
-    syncs: Option<f64>,
+    syncs: f64,
     nodes: usize,
 }
 
@@ -100,13 +93,10 @@ pub(crate) async fn run(args: IngestArgs) -> anyhow::Result<()> {
         args.batch > 0 && args.clients > 0 && args.rounds > 0,
         "--batch, --clients and --rounds must be at least 1"
     );
-    ensure!(args.etcd_shape.len() == 2, "--etcd-shape must have the form CLIENTS,BATCH");
     let ways: &[bool] = if args.encrypted { &[false, true] } else { &[false] };
-    let platbook = |shards: u32| {
-        ways.iter().map(move |&is_encrypted| System::Platbook { shards, is_encrypted })
-    };
-    let mut systems: Vec<System> = args.shards.iter().copied().flat_map(platbook).collect();
-    systems.extend(args.etcd.clone().map(|binary| System::Etcd { binary }));
+    let platbook =
+        |shards: u32| ways.iter().map(move |&is_encrypted| System { shards, is_encrypted });
+    let systems: Vec<System> = args.shards.iter().copied().flat_map(platbook).collect();
 
     let mut bodies = Bodies::try_new(args.seed, args.bytes as usize)?;
     let listings = bodies.many(0, args.warm_up() + args.listings);
@@ -139,50 +129,31 @@ async fn measure(
     dir: &Path,
     listings: &[Listing],
 ) -> anyhow::Result<Round> {
-    match system {
-        System::Platbook { shards, is_encrypted } => {
-            let store = match is_encrypted {
-                true => Store::start_encrypted(dir, args.nodes, *shards).await?,
-                false => Store::start(dir, args.nodes, *shards).await?,
-            };
-            let servers = store.servers(dir);
-            warm_up(store.sink(), &listings[..args.warm_up()]).await?;
-            store.trained().await?;
-            let syncs = store.syncs().await?;
-            let shape = (args.clients, args.batch);
-            let mut round = load(args, store.sink(), &servers, listings, shape).await?;
-            round.syncs = Some(store.syncs().await? - syncs);
-            round.nodes = args.nodes;
-            store.cluster.stop().await?;
-            Ok(round)
-        }
-        System::Etcd { binary } => {
-            let etcd = Etcd::start(binary, dir).await?;
-            let servers = etcd.servers();
-            warm_up(etcd.sink(), &listings[..args.warm_up()]).await?;
-            let shape = (args.etcd_shape[0], args.etcd_shape[1]);
-            load(args, etcd.sink(), &servers, listings, shape).await
-        }
-    }
+    let store = if system.is_encrypted {
+        Store::start_encrypted(dir, args.nodes, system.shards).await?
+    } else {
+        Store::start(dir, args.nodes, system.shards).await?
+    };
+    let (warm_up, listings) = listings.split_at(args.warm_up());
+    drive(store.sink(), warm_up, WARM_UP_BATCH, WARM_UP_CLIENTS, WARM_UP_TIME_MAX).await?;
+    store.trained().await?;
+    let round = load(args, &store, &store.servers(dir), listings).await?;
+    store.cluster.stop().await?;
+    Ok(round)
 }
 
-async fn warm_up<S: Sink>(sink: &S, listings: &[Listing]) -> anyhow::Result<()> {
-    let longest = Duration::from_secs(60);
-    drive(sink, listings, WARM_UP_BATCH, WARM_UP_CLIENTS, longest).await.map(|_| ())
-}
-
-async fn load<S: Sink>(
+async fn load(
     args: &IngestArgs,
-    sink: &S,
+    store: &Store,
     servers: &Servers,
     listings: &[Listing],
-    (clients, batch): (usize, usize),
 ) -> anyhow::Result<Round> {
+    let syncs_before = store.syncs().await?;
     let own = || usage::of(std::process::id());
     let (before, own_before): (Usage, Usage) = (servers.usage()?, own()?);
     let router_before = servers.router_cpu()?;
     let longest = Duration::from_secs(args.seconds);
-    let measured = drive(sink, &listings[args.warm_up()..], batch, clients, longest).await?;
+    let measured = drive(store.sink(), listings, args.batch, args.clients, longest).await?;
     let (after, own_after) = (servers.usage()?, own()?);
     let router_after = servers.router_cpu()?;
     Ok(Round {
@@ -192,19 +163,14 @@ async fn load<S: Sink>(
         load_cpu: own_after.cpu - own_before.cpu,
         peak_bytes: after.peak_bytes,
         disk_bytes: servers.disk_bytes(),
-        syncs: None,
-        nodes: servers.pids.len(),
+        syncs: store.syncs().await? - syncs_before,
+        nodes: args.nodes,
     })
 }
 
 fn name(system: &System) -> String {
-    match system {
-        System::Platbook { shards, is_encrypted } => {
-            let over = if *is_encrypted { " over TLS" } else { "" };
-            format!("platbook{over}, {shards} shards")
-        }
-        System::Etcd { .. } => "etcd".to_string(),
-    }
+    let over = if system.is_encrypted { " over TLS" } else { "" };
+    format!("platbook{over}, {} shards", system.shards)
 }
 
 /// A metric's name and the function that extracts it from a round.
@@ -217,7 +183,7 @@ const FIGURES: [Figure; 10] = [
     ("server_cpu_us_per_listing", |r| Some(per_listing(r, r.cpu.as_secs_f64() * 1e6))),
     ("router_cpu_us_per_listing", |r| Some(per_listing(r, r.router_cpu?.as_secs_f64() * 1e6))),
     ("load_cpu_us_per_listing", |r| Some(per_listing(r, r.load_cpu.as_secs_f64() * 1e6))),
-    ("syncs_per_listing_and_node", |r| Some(per_listing(r, r.syncs?) / r.nodes as f64)),
+    ("syncs_per_listing_and_node", |r| Some(per_listing(r, r.syncs) / r.nodes as f64)),
     ("peak_memory_mib", |r| Some(r.peak_bytes as f64 / f64::from(1 << 20))),
     ("disk_mib", |r| Some(r.disk_bytes as f64 / f64::from(1 << 20))),
     ("listings", |r| Some(r.measured.listings as f64)),
@@ -249,12 +215,9 @@ fn publish(
                 figures.insert(figure.to_string(), spread);
             }
         }
-        let (clients, batch) = match system {
-            System::Platbook { .. } => (args.clients, args.batch),
-            System::Etcd { .. } => (args.etcd_shape[0], args.etcd_shape[1]),
-        };
         results.push(json!({
-            "system": name(system), "clients": clients, "batch": batch, "figures": figures,
+            "system": name(system), "clients": args.clients, "batch": args.batch,
+            "figures": figures,
         }));
     }
     let report = json!({

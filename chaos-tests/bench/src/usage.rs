@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 /// Names of the systems' log directories, whose contents are eventually truncated.
-pub(super) const LOGS: [&str; 4] = ["log", "wal", "pg_wal", "$SYS"];
+pub(super) const LOGS: [&str; 2] = ["log", "pg_wal"];
 
 /// The processes of one system, and where they keep their data.
 #[derive(Clone, Debug, Default)]
@@ -203,8 +203,8 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, vec![1; bytes]).unwrap();
         };
-        write("member/snap/db", 1 << 20);
-        write("member/wal/0.wal", 4 << 20);
+        write("primary/base/1", 1 << 20);
+        write("primary/pg_wal/0", 4 << 20);
         let servers = Servers { data: vec![dir.path().to_owned()], ..Servers::default() };
         assert!(servers.disk_bytes() >= 5 << 20);
         assert!((1 << 20..2 << 20).contains(&servers.state_bytes()));

@@ -17,8 +17,6 @@ use super::targets::median;
 use super::{CompareArgs, Scale, systems_of};
 use crate::bodies::Bodies;
 use crate::drive::{Listing, Sink, drive};
-use crate::etcd::{EtcdSink, Watch};
-use crate::nats::{Consumer, NatsSink, Publish};
 use crate::pace::pace;
 use crate::postgres::{Compression, PostgresSink, Replica, Writes};
 use crate::reads::{HttpReader, ReadProgress};
@@ -91,11 +89,9 @@ fn half(ingest: &Value, system: &str) -> f64 {
     rates.max_by(f64::total_cmp).map_or(HALF_DEFAULT, |rate| rate / 2.0)
 }
 
-/// A change stream consumer for any of the systems.
+/// A change stream consumer for either system.
 enum ChangeConsumer {
     Platbook(Box<Changes>),
-    Etcd(Box<Watch>),
-    Nats(Box<Consumer>),
     Postgres(Box<Replica>),
 }
 
@@ -107,9 +103,6 @@ impl ChangeConsumer {
                 let changes = store.client().changes().from(Start::Beginning).history().lazy();
                 Ok(ChangeConsumer::Platbook(Box::new(changes.follow()?)))
             }
-            // An empty etcd cluster starts at this revision.
-            Running::Etcd(etcd) => Ok(ChangeConsumer::Etcd(Box::new(etcd.watch(1).await?))),
-            Running::Nats(nats) => Ok(ChangeConsumer::Nats(Box::new(nats.follow().await?))),
             Running::Postgres(postgres) => {
                 Ok(ChangeConsumer::Postgres(Box::new(postgres.follow().await?)))
             }
@@ -126,8 +119,6 @@ impl ChangeConsumer {
                     _ => Vec::new(),
                 })
             }
-            ChangeConsumer::Etcd(watch) => watch.next().await,
-            ChangeConsumer::Nats(consumer) => consumer.next().await,
             ChangeConsumer::Postgres(replica) => replica.next().await,
         }
     }
@@ -137,8 +128,6 @@ impl ChangeConsumer {
 #[derive(Clone)]
 enum Reader {
     Platbook(HttpReader),
-    Etcd(EtcdSink),
-    Nats(NatsSink),
     Postgres(PostgresSink),
 }
 
@@ -148,17 +137,13 @@ impl Reader {
             Running::Platbook(store, _) => {
                 Reader::Platbook(HttpReader::new(&store.router_address, READERS))
             }
-            Running::Etcd(etcd) => Reader::Etcd(etcd.sink().clone()),
-            Running::Nats(nats) => Reader::Nats(nats.sink(Publish::InFlight)),
             Running::Postgres(postgres) => Reader::Postgres(postgres.connect(READERS).await?),
         })
     }
 
-    async fn get(&self, reader: usize, zip: &str, id: &str) -> anyhow::Result<ReadProgress> {
+    async fn get(&self, reader: usize, id: &str) -> anyhow::Result<ReadProgress> {
         match self {
             Reader::Platbook(http) => http.listing(reader, id).await,
-            Reader::Etcd(etcd) => etcd.get(reader, zip, id).await,
-            Reader::Nats(nats) => nats.get(reader, zip, id).await,
             Reader::Postgres(postgres) => postgres.get(reader, id).await,
         }
     }
@@ -179,8 +164,6 @@ impl Turn<'_> {
     async fn taken(&self) -> anyhow::Result<Live> {
         match self.running {
             Running::Platbook(store, _) => self.of(store.sink()).await,
-            Running::Etcd(etcd) => self.of(etcd.sink()).await,
-            Running::Nats(nats) => self.of(&nats.sink(Publish::InFlight)).await,
             Running::Postgres(postgres) => {
                 let sink = postgres.sink(Writes::Upsert, Compression::Default, CLIENTS).await?;
                 postgres.publish().await?;
@@ -272,14 +255,13 @@ impl Turn<'_> {
         listings: &[Listing],
         there: &[Listing],
     ) -> anyhow::Result<(Vec<Duration>, Vec<Duration>)> {
-        let there: Arc<[(String, String)]> =
-            there.iter().map(|one| (one.zip.clone(), one.id.clone())).collect();
+        let there: Arc<[String]> = there.iter().map(|one| one.id.clone()).collect();
         let reader = Reader::start(self.running).await?;
         let work = move |client, number: usize| {
             let (reader, there) = (reader.clone(), there.clone());
             async move {
-                let (zip, id) = &there[number * 7_919 % there.len()];
-                let seen = reader.get(client, zip, id).await?;
+                let id = &there[number * 7_919 % there.len()];
+                let seen = reader.get(client, id).await?;
                 anyhow::ensure!(seen.rows == 1, "listing {id} was not found");
                 Ok(())
             }

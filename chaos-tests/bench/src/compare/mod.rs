@@ -1,11 +1,9 @@
-//! `platbook bench compare`: runs the same workloads on Platbook, etcd, NATS and PostgreSQL.
+//! `platbook bench compare`: runs the same workloads on Platbook and PostgreSQL.
 //!
 //! The systems alternate within each round, so that variations in machine load affect all of them.
-//! Results are collected in a JSON [`report`], which [`page`] renders as Markdown and [`against`]
-//! checks for regressions. Saved reports are matched by their system, method and case names, so
-//! those names must not change.
+//! Results are collected in a JSON [`report`], which [`page`] renders as Markdown. Saved reports
+//! are matched by their system, method and case names, so those names must not change.
 
-mod against;
 mod live;
 mod machine;
 mod page;
@@ -20,14 +18,13 @@ mod zips;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use super::bare::{self, Bare};
 use super::bodies::{Bodies, compression};
 use super::drive::Listing;
 use crate::store::RouterPlace;
-use against::Regression;
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::scratch::Scratch;
 use report::Report;
@@ -41,14 +38,13 @@ const ALONE: usize = 300;
 const PROBED: usize = 25;
 /// The manual page that contains the report.
 const DOCUMENT: &str = "benchmarks.md";
-/// Number of consecutive runs that must show a regression, since shared machines are noisy.
-const REGRESSION_RUNS: usize = 3;
 
 /// Arguments of `platbook bench compare`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct CompareArgs {
-    #[command(flatten)]
-    peers: Peers,
+    /// PostgreSQL's bin directory
+    #[arg(long, value_name = "DIR")]
+    postgres: Option<PathBuf>,
     /// Number of rounds, each with new clusters [default: 3, quick: 1]
     #[arg(long, value_name = "N")]
     rounds: Option<usize>,
@@ -77,10 +73,6 @@ pub(crate) struct CompareArgs {
     /// Write the JSON report and plots to this documentation directory, and update benchmarks.md
     #[arg(long, value_name = "DIR")]
     docs: Option<PathBuf>,
-    /// Fail if throughput relative to etcd is over 25% below this JSON report in three consecutive
-    /// runs
-    #[arg(long, value_name = "FILE")]
-    against: Option<PathBuf>,
     /// Random seed for the generated listings
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -102,32 +94,6 @@ pub(crate) struct ReportArgs {
     docs: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
-}
-
-/// The systems to compare with. A system without a path is skipped.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct Peers {
-    /// Path of the `etcd` executable
-    #[arg(long, value_name = "FILE")]
-    etcd: Option<PathBuf>,
-    /// Path of the `nats-server` executable
-    #[arg(long, value_name = "FILE")]
-    nats: Option<PathBuf>,
-    /// PostgreSQL's bin directory
-    #[arg(long, value_name = "DIR")]
-    postgres: Option<PathBuf>,
-}
-
-impl Peers {
-    /// Fails if a program is missing, before any time is spent on measurements.
-    fn check(&self) -> anyhow::Result<()> {
-        for (name, binary) in [("etcd", &self.etcd), ("nats", &self.nats)] {
-            if let Some(binary) = binary {
-                ensure!(binary.exists(), "--{name}: {} does not exist", binary.display());
-            }
-        }
-        self.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)
-    }
 }
 
 /// A part of the comparison.
@@ -190,26 +156,11 @@ impl Scale {
 
 /// `platbook bench compare`.
 pub(crate) async fn run(args: CompareArgs) -> anyhow::Result<()> {
-    args.peers.check()?;
-    let before = args.against.as_deref().map(read).transpose()?;
-    let mut lost: Option<Vec<Regression>> = None;
-    for _ in 0..REGRESSION_RUNS {
-        let report = measured(&args).await?;
-        publish(&report, args.docs.as_deref(), &args.output)?;
-        let Some(before) = &before else { return Ok(()) };
-        let mut now = against::lost(&report, before)?;
-        if let Some(lost) = lost {
-            now.retain(|one| lost.iter().any(|earlier| earlier.what == one.what));
-        }
-        if now.is_empty() {
-            return Ok(());
-        }
-        let shown: Vec<String> = now.iter().map(Regression::to_string).collect();
-        tracing::warn!(lost = shown.join("; "), "possible performance regression");
-        lost = Some(now);
+    // A wrong path is reported before any time is spent on measurements.
+    if let Some(bin) = &args.postgres {
+        crate::postgres::Postgres::check(bin)?;
     }
-    let lost: Vec<String> = lost.iter().flatten().map(Regression::to_string).collect();
-    bail!("performance regressed in {REGRESSION_RUNS} consecutive runs: {}", lost.join("; "))
+    publish(&measured(&args).await?, args.docs.as_deref(), &args.output)
 }
 
 /// Runs the selected parts once and returns the report.
@@ -225,7 +176,7 @@ async fn measured(args: &CompareArgs) -> anyhow::Result<Value> {
     };
     let mut report = Report::new(args, &scale, ratio, &disk);
     if !args.without.contains(&Part::Ingest) {
-        let mut ways = ways::all(&args.peers, args.platbook());
+        let mut ways = ways::all(args.postgres.as_deref(), args.platbook());
         if args.without.contains(&Part::Queue) {
             ways.retain(|way| !matches!(way.how, WriteApi::Queue));
         }
@@ -241,7 +192,7 @@ async fn measured(args: &CompareArgs) -> anyhow::Result<Value> {
         report.add_live(&live::measure(args, &scale, report.part("ingest")).await?);
     }
     if !args.without.contains(&Part::Restart) {
-        report.add_restarts(&restart::measure(args, &scale).await?);
+        report.add_restarts(scale.restart, &restart::measure(args, &scale).await?);
     }
     for system in systems_of(args) {
         report.add_version(system.name(), system.version().await?);
@@ -272,19 +223,19 @@ fn publish(report: &Value, docs: Option<&Path>, output: &OutputArgs) -> anyhow::
 }
 
 impl CompareArgs {
+    fn router(&self) -> RouterPlace {
+        if self.separate_router { RouterPlace::Separate } else { RouterPlace::InLeader }
+    }
+
     fn platbook(&self) -> systems::System {
-        let router = match self.separate_router {
-            true => RouterPlace::Separate,
-            false => RouterPlace::InLeader,
-        };
-        systems::System::Platbook { shards: self.shards, router }
+        systems::System::Platbook { shards: self.shards, router: self.router() }
     }
 }
 
 /// Every system that takes part, Platbook first.
 fn systems_of(args: &CompareArgs) -> Vec<systems::System> {
     let mut found: Vec<systems::System> = Vec::new();
-    for way in ways::all(&args.peers, args.platbook()) {
+    for way in ways::all(args.postgres.as_deref(), args.platbook()) {
         if !found.contains(&way.system) {
             found.push(way.system);
         }

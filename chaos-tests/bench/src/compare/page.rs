@@ -328,12 +328,12 @@ mod tests {
         let row = |system, way| json!({"system": system, "way": way, "figures": figures});
         let report = json!({
             "conditions": {"at": "2026-11-30T01:02:03.000Z"},
-            "ingest": [row("Platbook", "POST of 500"), row("etcd", "put one by one")],
+            "ingest": [row("Platbook", "POST of 500"), row("PostgreSQL", "upsert one by one")],
         });
         let page = markdown(&report);
         assert!(page.contains("2.00 (1.00 to 3.00)"), "{page}");
         assert!(page.contains("at least 1.5 | 1.00 | **missed** |"), "{page}");
-        assert!(plots(&report)[0].1.contains("etcd: put one by one"));
+        assert!(plots(&report)[0].1.contains("PostgreSQL: upsert one by one"));
     }
 
     #[test]

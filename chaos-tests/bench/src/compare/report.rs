@@ -8,7 +8,7 @@ use platbook_chaos_tests::quantiles::quantile;
 use serde_json::{Map, Value, json};
 
 use super::live::{self, Live};
-use super::restart::{self, Restart};
+use super::restart::Restart;
 use super::ways::{Round, WriteMethod};
 use super::zips::Measured;
 use super::{CompareArgs, Scale, machine};
@@ -95,14 +95,10 @@ impl Report {
     }
 
     /// Adds the restart results.
-    pub(super) fn add_restarts(&mut self, measured: &[restart::Measured]) {
-        let row = |one: &restart::Measured| {
-            json!({
-                "system": one.system, "listings": one.listings,
-                "figures": figures(&RESTARTED, &one.rounds),
-            })
-        };
-        self.value.insert("restarts".to_string(), measured.iter().map(row).collect());
+    pub(super) fn add_restarts(&mut self, listings: usize, rounds: &[Restart]) {
+        let figures = figures(&RESTARTED, rounds);
+        let rows = json!([{"system": "Platbook", "listings": listings, "figures": figures}]);
+        self.value.insert("restarts".to_string(), rows);
     }
 
     /// Returns the complete report.
@@ -151,7 +147,7 @@ const WRITTEN: [Figure<Round>; 13] = [
     ("alone_ms_p99", |r| Some(ms(r.alone.as_ref()?.latency(99)))),
     ("server_cpu_us_per_listing", |r| Some(per_listing(r, r.cpu.as_secs_f64() * 1e6))),
     ("load_cpu_us_per_listing", |r| Some(per_listing(r, r.load_cpu.as_secs_f64() * 1e6))),
-    ("syncs_per_listing_and_node", |r| Some(per_listing(r, r.syncs?) / 3.0)),
+    ("syncs_per_listing_and_node", |r| Some(per_listing(r, r.syncs) / 3.0)),
     ("memory_mib", |r| Some(r.memory_bytes as f64 / f64::from(1 << 20))),
     ("disk_mib", |r| Some(r.disk_bytes as f64 / f64::from(1 << 20))),
     ("disk_bytes_per_raw_byte", |r| Some(r.disk_bytes as f64 / 3.0 / r.raw_bytes as f64)),
@@ -218,7 +214,7 @@ mod tests {
     fn merging_keeps_the_last_run_of_each_part_and_its_conditions() {
         let run = |at: u32, part: &str| {
             json!({
-                "conditions": {"at": at}, "versions": {"etcd": at}, part: [{"of": at}],
+                "conditions": {"at": at}, "versions": {"PostgreSQL": at}, part: [{"of": at}],
             })
         };
         let runs = vec![run(1, "ingest"), run(2, "reads"), run(3, "reads")];
@@ -226,7 +222,7 @@ mod tests {
         assert_eq!(all["conditions"]["at"], 1);
         assert_eq!((&all["ingest"][0]["of"], &all["reads"][0]["of"]), (&json!(1), &json!(3)));
         assert_eq!(all["apart"][1], json!({"parts": ["reads"], "conditions": {"at": 3}}));
-        assert_eq!(all["versions"]["etcd"], 3);
+        assert_eq!(all["versions"]["PostgreSQL"], 3);
         assert!(merged(Vec::new()).is_err());
     }
 }

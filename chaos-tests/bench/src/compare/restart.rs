@@ -2,15 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use platbook_chaos_tests::{http, wait};
 use platbook_program::scratch::Scratch;
 
-use super::systems::{Running, System};
-use super::{CompareArgs, Scale, systems_of};
+use super::{CompareArgs, Scale};
 use crate::bodies::Bodies;
 use crate::drive::{Sink, drive};
-use crate::etcd::Etcd;
 use crate::store::Store;
 
 /// The node that is killed.
@@ -25,55 +22,25 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 /// The times of one restart, from the start of the process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Restart {
-    /// Time until all of the node's Raft groups can vote, if the system exposes it.
+    /// Time until all of the node's Raft groups can vote.
     pub(super) votes: Option<Duration>,
     /// Time until the node reports that it is ready.
     pub(super) serves: Duration,
 }
 
-/// All restarts of one system.
-pub(super) struct Measured {
-    pub(super) system: &'static str,
-    pub(super) listings: usize,
-    pub(super) rounds: Vec<Restart>,
-}
-
-/// Loads the same data into Platbook and etcd, then restarts a node of each in turn.
-pub(super) async fn measure(args: &CompareArgs, scale: &Scale) -> anyhow::Result<Vec<Measured>> {
+/// Loads Platbook, then restarts one of its nodes in each round.
+pub(super) async fn measure(args: &CompareArgs, scale: &Scale) -> anyhow::Result<Vec<Restart>> {
     let scratch = Scratch::make("platbook-bench-", None)?;
-    let mut filled = Vec::new();
-    for (at, system) in systems_of(args).into_iter().enumerate() {
-        if !matches!(system, System::Platbook { .. } | System::Etcd { .. }) {
-            continue;
-        }
-        let dir = scratch.path().join(format!("system-{at}"));
-        std::fs::create_dir_all(&dir).context("creating a data directory")?;
-        let running = system.start(&dir).await?;
-        match &running {
-            Running::Platbook(store, _) => fill(args, scale, store.sink()).await?,
-            Running::Etcd(etcd) => fill(args, scale, etcd.sink()).await?,
-            Running::Nats(_) | Running::Postgres(_) => {}
-        }
-        let (system, listings) = (system.name(), scale.restart);
-        filled.push((running, Measured { system, listings, rounds: Vec::new() }));
-    }
+    let mut store = Store::start_with(args.router(), scratch.path(), 3, args.shards).await?;
+    fill(args, scale, store.sink()).await?;
+    let mut restarts = Vec::new();
     for round in 0..scale.rounds {
-        for (running, measured) in &mut filled {
-            let restart = match running {
-                Running::Platbook(store, _) => of_store(store).await?,
-                Running::Etcd(etcd) => of_etcd(etcd).await?,
-                Running::Nats(_) | Running::Postgres(_) => continue,
-            };
-            tracing::info!(round = round + 1, system = measured.system, ?restart, "measured");
-            measured.rounds.push(restart);
-        }
+        let restart = kill_and_restart(&mut store).await?;
+        tracing::info!(round = round + 1, ?restart, "measured");
+        restarts.push(restart);
     }
-    let mut all = Vec::new();
-    for (running, measured) in filled {
-        running.stop().await?;
-        all.push(measured);
-    }
-    Ok(all)
+    store.cluster.stop().await?;
+    Ok(restarts)
 }
 
 async fn fill<S: Sink>(args: &CompareArgs, scale: &Scale, sink: &S) -> anyhow::Result<()> {
@@ -87,11 +54,7 @@ async fn fill<S: Sink>(args: &CompareArgs, scale: &Scale, sink: &S) -> anyhow::R
     Ok(())
 }
 
-async fn of_etcd(etcd: &mut Etcd) -> anyhow::Result<Restart> {
-    Ok(Restart { votes: None, serves: etcd.restart(NODE).await? })
-}
-
-async fn of_store(store: &mut Store) -> anyhow::Result<Restart> {
+async fn kill_and_restart(store: &mut Store) -> anyhow::Result<Restart> {
     let address = store.cluster.node_addresses[NODE].clone();
     store.cluster.kill_node(NODE)?;
     let began = Instant::now();

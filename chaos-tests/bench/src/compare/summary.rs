@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::targets::median;
 use crate::plot::shown;
 
-const SYSTEMS: [&str; 4] = ["Platbook", "etcd", "NATS", "PostgreSQL"];
+const SYSTEMS: [&str; 2] = ["Platbook", "PostgreSQL"];
 const RATE: &str = "listings_per_second";
 const CPU: &str = "server_cpu_us_per_listing";
 
@@ -13,7 +13,7 @@ const CPU: &str = "server_cpu_us_per_listing";
 type Selector = fn(&Value) -> bool;
 
 /// The label, report part, rows and figure of each metric.
-const METRICS: [(&str, &str, Selector, &str); 13] = [
+const METRICS: [(&str, &str, Selector, &str); 14] = [
     ("Batch writes per second", "ingest", is_batch, RATE),
     ("Server CPU per listing in a batch, µs", "ingest", is_batch, CPU),
     ("The same from an SQS queue, µs", "ingest", is_queue, CPU),
@@ -24,6 +24,7 @@ const METRICS: [(&str, &str, Selector, &str); 13] = [
     ("ZIP of 5,000, uncached, p50 ms", "reads", is_uncached_zip, "read_ms_p50"),
     ("ZIP of 5,000, cached, p50 ms", "reads", is_cached_zip, "read_ms_p50"),
     ("Write at half load, p99 ms", "live", |_| true, "write_ms_p99"),
+    ("Read by id at half load, p99 ms", "live", |_| true, "read_ms_p99"),
     ("Change lag at half load, p99 ms", "live", |_| true, "lag_ms_p99"),
     ("Catch-up, changes per second", "live", |_| true, "catch_up_per_second"),
     ("Ready after SIGKILL, s", "restarts", |_| true, "serves_s"),
@@ -59,7 +60,7 @@ fn is_cached_zip(row: &Value) -> bool {
 
 /// Returns the table of medians. A system with several write methods is shown with its fastest.
 pub(super) fn table(report: &Value) -> String {
-    let mut out = format!("| | {} |\n|---|--:|--:|--:|--:|\n", SYSTEMS.join(" | "));
+    let mut out = format!("| | {} |\n|---|--:|--:|\n", SYSTEMS.join(" | "));
     for (label, part, is_selected, figure) in METRICS {
         let cells = SYSTEMS.map(|system| {
             let rows = report[part].as_array().into_iter().flatten();
@@ -94,7 +95,7 @@ mod tests {
     fn the_fastest_method_supplies_every_figure_and_undecoded_rates_are_labelled() {
         let write = |way, rate: f64, cpu: f64| {
             let figures = json!({RATE: {"median": rate}, CPU: {"median": cpu}});
-            json!({"system": "etcd", "way": way, "batch": 100, "figures": figures})
+            json!({"system": "PostgreSQL", "way": way, "batch": 100, "figures": figures})
         };
         let figures = json!({"catch_up_per_second": {"median": 500.0}});
         let report = json!({
@@ -103,9 +104,9 @@ mod tests {
         });
         let table = table(&report);
         let expected = [
-            "| Batch writes per second |  | 900 |  |  |",
-            "| Server CPU per listing in a batch, µs |  | 120 |  |  |",
-            "| Catch-up, changes per second | 500, undecoded |  |  |  |",
+            "| Batch writes per second |  | 900 |",
+            "| Server CPU per listing in a batch, µs |  | 120 |",
+            "| Catch-up, changes per second | 500, undecoded |  |",
         ];
         assert_eq!(table.lines().skip(2).collect::<Vec<_>>(), expected);
     }

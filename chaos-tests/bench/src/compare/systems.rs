@@ -5,8 +5,6 @@ use std::process::Stdio;
 
 use anyhow::Context;
 
-use crate::etcd::Etcd;
-use crate::nats::Nats;
 use crate::postgres::{Postgres, Wal};
 use crate::store::{RouterPlace, Store};
 use crate::usage::Servers;
@@ -15,16 +13,12 @@ use crate::usage::Servers;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum System {
     Platbook { shards: u32, router: RouterPlace },
-    Etcd { binary: PathBuf },
-    Nats { binary: PathBuf },
     Postgres { bin: PathBuf },
 }
 
 /// A running three-node cluster.
 pub(super) enum Running {
     Platbook(Box<Store>, PathBuf),
-    Etcd(Etcd),
-    Nats(Nats),
     Postgres(Postgres),
 }
 
@@ -33,8 +27,6 @@ impl System {
     pub(super) fn name(&self) -> &'static str {
         match self {
             System::Platbook { .. } => "Platbook",
-            System::Etcd { .. } => "etcd",
-            System::Nats { .. } => "NATS",
             System::Postgres { .. } => "PostgreSQL",
         }
     }
@@ -46,8 +38,6 @@ impl System {
                 let store = Store::start_with(*router, dir, 3, *shards).await?;
                 Running::Platbook(Box::new(store), dir.to_owned())
             }
-            System::Etcd { binary } => Running::Etcd(Etcd::start(binary, dir).await?),
-            System::Nats { binary } => Running::Nats(Nats::start(binary, dir).await?),
             System::Postgres { bin } => {
                 Running::Postgres(Postgres::start(bin, dir, Wal::Replica).await?)
             }
@@ -61,19 +51,17 @@ impl System {
             System::Postgres { bin } => {
                 Ok(Running::Postgres(Postgres::start(bin, dir, Wal::Logical).await?))
             }
-            // The other systems always support change capture.
-            _ => self.start(dir).await,
+            // Platbook always supports change capture.
+            System::Platbook { .. } => self.start(dir).await,
         }
     }
 
     /// Returns the version that the system reports.
     pub(super) async fn version(&self) -> anyhow::Result<String> {
-        let binary = match self {
-            System::Platbook { .. } => return Ok(env!("CARGO_PKG_VERSION").to_string()),
-            System::Etcd { binary } | System::Nats { binary } => binary.clone(),
-            System::Postgres { bin } => bin.join("postgres"),
-        };
-        first_line(&binary, "--version").await
+        match self {
+            System::Platbook { .. } => Ok(env!("CARGO_PKG_VERSION").to_string()),
+            System::Postgres { bin } => first_line(&bin.join("postgres"), "--version").await,
+        }
     }
 }
 
@@ -89,19 +77,15 @@ impl Running {
     pub(super) fn servers(&self) -> Servers {
         match self {
             Running::Platbook(store, dir) => store.servers(dir),
-            Running::Etcd(etcd) => etcd.servers(),
-            Running::Nats(nats) => nats.servers(),
             Running::Postgres(postgres) => postgres.servers(),
         }
     }
 
-    /// Returns the total number of log syncs, if the system counts them.
-    pub(super) async fn syncs(&self) -> anyhow::Result<Option<f64>> {
+    /// Returns the total number of log syncs.
+    pub(super) async fn syncs(&self) -> anyhow::Result<f64> {
         match self {
-            Running::Platbook(store, _) => store.syncs().await.map(Some),
-            Running::Etcd(etcd) => etcd.syncs().await.map(Some),
-            Running::Nats(_) => Ok(None),
-            Running::Postgres(postgres) => postgres.syncs().await.map(Some),
+            Running::Platbook(store, _) => store.syncs().await,
+            Running::Postgres(postgres) => postgres.syncs().await,
         }
     }
 
@@ -109,8 +93,6 @@ impl Running {
     pub(super) async fn stop(self) -> anyhow::Result<()> {
         match self {
             Running::Platbook(store, _) => Ok(store.cluster.stop().await?),
-            // Dropping kills the processes, which is safe because their data is not reopened.
-            Running::Etcd(_) | Running::Nats(_) => Ok(()),
             Running::Postgres(postgres) => postgres.stop().await,
         }
     }

@@ -42,13 +42,13 @@ pub(super) fn median(row: &Value, figure: &str) -> Option<f64> {
 }
 
 /// Finds the row for a system's write method.
-pub(super) fn written<'a>(report: &'a Value, system: &str, way: &str) -> Option<&'a Value> {
+fn written<'a>(report: &'a Value, system: &str, way: &str) -> Option<&'a Value> {
     let rows = report["ingest"].as_array()?;
     rows.iter().find(|row| row["system"] == system && row["way"] == way)
 }
 
 /// Finds the row for a read case.
-pub(super) fn read<'a>(
+fn read<'a>(
     report: &'a Value,
     system: &str,
     case: &str,
@@ -82,16 +82,16 @@ fn ingest(report: &Value) -> Vec<Row> {
     let singles = self::peers(report, "ingest", RATE, single).max_by(f64::total_cmp);
     let alone = |system, way| of(system, way, "alone_ms_p50");
     let aims = [
-        ("POST of 500 vs. the fastest", ratio(ours(RATE), greatest(peers(RATE))), AtLeast(1.5)),
+        ("POST of 500 vs. PostgreSQL", ratio(ours(RATE), greatest(peers(RATE))), AtLeast(1.5)),
         (
-            "server CPU per listing vs. the most efficient",
+            "server CPU per listing vs. PostgreSQL",
             ratio(ours(CPU), peers(CPU).min_by(f64::total_cmp)),
             AtMost(0.7),
         ),
-        ("one by one vs. the fastest", ratio(of("Platbook", PUT, RATE), singles), AtLeast(1.0)),
+        ("one by one vs. PostgreSQL", ratio(of("Platbook", PUT, RATE), singles), AtLeast(1.0)),
         (
-            "one client, one listing: p50 vs. etcd's put",
-            ratio(alone("Platbook", PUT), alone("etcd", "put one by one")),
+            "one client, one listing: p50 vs. PostgreSQL",
+            ratio(alone("Platbook", PUT), alone("PostgreSQL", "upsert one by one")),
             AtMost(1.5),
         ),
         (
@@ -113,7 +113,7 @@ fn ingest(report: &Value) -> Vec<Row> {
     aims.map(row).into()
 }
 
-/// Returns a metric from the other systems' rows in a part of the report.
+/// Returns a metric from PostgreSQL's rows in a part of the report.
 fn peers<'a>(
     report: &'a Value,
     part: &str,
@@ -143,11 +143,10 @@ fn reads(report: &Value) -> Vec<Row> {
         });
         median(found?, "reads_per_second")
     };
-    let is_by_id = |row: &Value| row["case"] == "by id" && row["readers"] == BY_ID_READERS;
-    let fastest = greatest(peers(report, "reads", "reads_per_second", is_by_id));
+    let by_id = ratio(by_id("Platbook"), by_id("PostgreSQL"));
     let aims = [
         (
-            "ZIP of 5,000, one reader, uncached: rows/s vs. the fastest",
+            "ZIP of 5,000, one reader, uncached: rows/s vs. PostgreSQL",
             ratio(ours("uncached", rows), whole),
             AtLeast(2.0),
         ),
@@ -156,8 +155,7 @@ fn reads(report: &Value) -> Vec<Row> {
             ours("uncached", "first_row_ms_p50"),
             AtMost(5.0),
         ),
-        ("by id, 16 readers, vs. etcd", ratio(by_id("Platbook"), by_id("etcd")), AtLeast(2.0)),
-        ("by id, 16 readers, vs. the fastest", ratio(by_id("Platbook"), fastest), AtLeast(1.0)),
+        ("by id, 16 readers, vs. PostgreSQL", by_id, AtLeast(1.0)),
     ];
     aims.map(row).into()
 }
@@ -170,14 +168,20 @@ fn live(report: &Value) -> Vec<Row> {
     let of = |system: &str, figure: &str| {
         median(rows?.iter().find(|row| row["system"] == system)?, figure)
     };
-    let beside_etcd = |figure| ratio(of("Platbook", figure), of("etcd", figure));
-    let rate = "catch_up_per_second";
-    let catch_up = ratio(of("Platbook", rate), greatest(peers(report, "live", rate, |_| true)));
+    let beside_postgres = |figure| ratio(of("Platbook", figure), of("PostgreSQL", figure));
     let aims = [
-        ("at half load, writes: p99 vs. etcd", beside_etcd("write_ms_p99"), AtMost(1.0)),
-        ("at half load, reads by id: p99 vs. etcd", beside_etcd("read_ms_p99"), AtMost(1.0)),
+        ("at half load, writes: p99 vs. PostgreSQL", beside_postgres("write_ms_p99"), AtMost(1.0)),
+        (
+            "at half load, reads by id: p99 vs. PostgreSQL",
+            beside_postgres("read_ms_p99"),
+            AtMost(1.0),
+        ),
         ("changes at half load, lag p99, ms", of("Platbook", "lag_ms_p99"), AtMost(100.0)),
-        ("catching up with changes vs. the fastest", catch_up, AtLeast(1.5)),
+        (
+            "catching up with changes vs. PostgreSQL",
+            beside_postgres("catch_up_per_second"),
+            AtLeast(1.5),
+        ),
     ];
     aims.map(row).into()
 }
@@ -220,8 +224,8 @@ mod tests {
         let report = json!({"ingest": [
             row("Platbook", POST, 500, 20_000.0),
             row("Platbook", PUT, 1, 6_000.0),
-            row("etcd", "put one by one", 1, 4_000.0),
-            row("etcd", "transactions of 100 puts", 100, 16_000.0),
+            row("PostgreSQL", "upsert one by one", 1, 4_000.0),
+            row("PostgreSQL", "upserts of 100 rows", 100, 16_000.0),
         ]});
         let found = all(&report);
         let shown: Vec<_> = found.iter().map(|one| (one.reached, one.is_met)).collect();

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use platbook_chaos_tests::Cluster;
 
+use super::Scale;
 use super::syncs::{self, Synced};
 use super::systems::{Running, System};
-use super::{Peers, Scale};
 use crate::drive::{Listing, Measured, Sink, drive};
-use crate::nats::Publish;
 use crate::postgres::{Compression, Writes};
 use crate::queue::{Fill, QueueSink, pause};
 use crate::usage::{self, Servers};
@@ -36,10 +35,6 @@ pub(super) enum WriteApi {
     Put,
     /// SQS messages, which the ingester forwards to the router.
     Queue,
-    /// Single puts, or transactions of puts.
-    Etcd,
-    /// Pipelined messages, or atomic batches.
-    Nats(Publish),
     /// Rows of a table.
     Postgres(Writes, Compression),
 }
@@ -69,11 +64,11 @@ pub(super) struct Round {
     pub(super) state_bytes: u64,
     /// Bytes of all bodies that were written, the warm-up included.
     pub(super) raw_bytes: u64,
-    pub(super) syncs: Option<f64>,
+    pub(super) syncs: f64,
 }
 
-/// Returns the write methods of all configured systems.
-pub(super) fn all(peers: &Peers, platbook: System) -> Vec<WriteMethod> {
+/// Returns the write methods of Platbook, and of PostgreSQL if its bin directory is given.
+pub(super) fn all(postgres: Option<&Path>, platbook: System) -> Vec<WriteMethod> {
     let mut ways = Vec::new();
     let mut add = |system: &System, how, name, clients, batch| {
         ways.push(WriteMethod { system: system.clone(), how, name, clients, batch });
@@ -81,20 +76,8 @@ pub(super) fn all(peers: &Peers, platbook: System) -> Vec<WriteMethod> {
     add(&platbook, WriteApi::Post, "POST of 500", BATCHING, 500);
     add(&platbook, WriteApi::Put, "PUT one by one", ONE_BY_ONE, 1);
     add(&platbook, WriteApi::Queue, "through the queue", BATCHING, 10);
-    if let Some(binary) = peers.etcd.clone() {
-        let etcd = System::Etcd { binary };
-        add(&etcd, WriteApi::Etcd, "transactions of 100 puts", BATCHING, 100);
-        add(&etcd, WriteApi::Etcd, "put one by one", ONE_BY_ONE, 1);
-    }
-    if let Some(binary) = peers.nats.clone() {
-        let nats = System::Nats { binary };
-        let publish = WriteApi::Nats;
-        add(&nats, publish(Publish::InFlight), "KV puts, 500 in flight", BATCHING, 500);
-        add(&nats, publish(Publish::Atomic), "KV puts, atomic batches of 100", BATCHING, 100);
-        add(&nats, publish(Publish::InFlight), "KV put one by one", ONE_BY_ONE, 1);
-    }
-    if let Some(bin) = peers.postgres.clone() {
-        let postgres = System::Postgres { bin };
+    if let Some(bin) = postgres {
+        let postgres = System::Postgres { bin: bin.to_owned() };
         let (plain, lz4) = (Compression::Default, Compression::Lz4);
         let (upsert, copy) = (Writes::Upsert, Writes::Copy);
         let how = WriteApi::Postgres;
@@ -128,8 +111,6 @@ impl WriteMethod {
             (Running::Platbook(store, _), WriteApi::Queue) => {
                 work.emptied(&QueueSink::connect(&store.cluster).await, &store.cluster).await
             }
-            (Running::Etcd(etcd), WriteApi::Etcd) => work.of(etcd.sink()).await,
-            (Running::Nats(nats), WriteApi::Nats(publish)) => work.of(&nats.sink(publish)).await,
             (Running::Postgres(postgres), WriteApi::Postgres(writes, compression)) => {
                 let clients = self.clients.max(WARM_UP_CLIENTS);
                 work.of(&postgres.sink(writes, compression, clients).await?).await
@@ -227,7 +208,7 @@ impl Work<'_> {
         let (cpu, load_cpu) = (servers.cpu()?, own()?.cpu);
         let (measured, memory_bytes) = with_memory(&servers, work).await?;
         let (cpu, load_cpu) = (servers.cpu()? - cpu, own()?.cpu - load_cpu);
-        let syncs = self.running.syncs().await?.zip(syncs).map(|(after, before)| after - before);
+        let syncs = self.running.syncs().await? - syncs;
         Ok(Round {
             alone: None,
             synced: None,
@@ -267,21 +248,17 @@ async fn with_memory(
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
     use crate::store::RouterPlace;
 
     #[test]
-    fn unconfigured_systems_are_skipped() {
+    fn postgresql_is_skipped_without_its_path() {
         let platbook = System::Platbook { shards: 16, router: RouterPlace::Separate };
-        let only = all(&Peers::default(), platbook.clone());
+        let only = all(None, platbook.clone());
         assert!(only.iter().all(|way| way.system == platbook));
-        let binary = Some(PathBuf::from("/bin/true"));
-        let peers = Peers { etcd: binary.clone(), nats: binary.clone(), postgres: binary };
-        let ways = all(&peers, platbook);
-        assert_eq!(ways.len(), 13);
+        let ways = all(Some(Path::new("/bin")), platbook);
+        assert_eq!(ways.len(), 8);
         let one_by_one = ways.iter().filter(|way| way.is_one_by_one());
-        assert_eq!(one_by_one.count(), 4, "one single-write method per system");
+        assert_eq!(one_by_one.count(), 2, "one single-write method per system");
     }
 }

@@ -11,8 +11,6 @@ use super::systems::{Running, System};
 use super::{CompareArgs, Part, Scale};
 use crate::bodies::{self, Bodies};
 use crate::drive::{Listing, Sink, drive};
-use crate::etcd::EtcdSink;
-use crate::nats::{NatsSink, Publish};
 use crate::postgres::{Compression, PostgresSink, Writes};
 use crate::reads::{HttpReader, ReadLoop, ReadProgress, read_for};
 
@@ -39,7 +37,7 @@ pub(super) enum Case {
     NotModified,
     /// The most expensive 1% of a ZIP. The URL repeats, so Platbook serves it from its cache.
     PriceFilter,
-    /// A whole ZIP from one of the other systems.
+    /// A whole ZIP from PostgreSQL.
     Whole,
     /// One listing by its key.
     One,
@@ -71,8 +69,6 @@ pub(super) struct Measured {
 #[derive(Clone)]
 enum Source {
     Platbook { reader: HttpReader, etags: Arc<[String]> },
-    Etcd(EtcdSink),
-    Nats(NatsSink),
     Postgres(PostgresSink),
 }
 
@@ -136,7 +132,6 @@ fn plan(running: &[(System, Running, Source)], listings: &[Listing]) -> Vec<(Mea
                         &[Case::Uncached, Case::Cached, Case::NotModified, Case::PriceFilter]
                     }
                     Source::Postgres(_) => &[Case::Whole, Case::PriceFilter],
-                    Source::Etcd(_) | Source::Nats(_) => &[Case::Whole],
                 };
                 for case in cases {
                     add(system, source, *case, count, readers);
@@ -164,15 +159,6 @@ async fn fill(running: &Running, listings: &[Listing]) -> anyhow::Result<Source>
                 etags.push(response.etag.context("the ZIP response has no ETag")?);
             }
             Source::Platbook { reader, etags: etags.into() }
-        }
-        Running::Etcd(etcd) => {
-            write(etcd.sink(), listings).await?;
-            Source::Etcd(etcd.sink().clone())
-        }
-        Running::Nats(nats) => {
-            let sink = nats.sink(Publish::InFlight);
-            write(&sink, listings).await?;
-            Source::Nats(sink)
         }
         Running::Postgres(postgres) => {
             let sink = postgres.sink(Writes::Upsert, Compression::Default, READERS_MAX).await?;
@@ -254,7 +240,7 @@ impl Source {
         reader: usize,
         which: &ReadTarget<'_>,
     ) -> anyhow::Result<ReadProgress> {
-        let (zip, count) = ZIPS[which.at];
+        let (zip, _) = ZIPS[which.at];
         let (id, min_price) = (&which.listing.id, bodies::price_p99());
         match (self, case) {
             (Source::Platbook { reader: http, .. }, Case::Uncached) => {
@@ -272,10 +258,6 @@ impl Source {
                 Ok(response.seen)
             }
             (Source::Platbook { reader: http, .. }, _) => http.zip(reader, zip, "").await,
-            (Source::Etcd(etcd), Case::One) => etcd.get(reader, &which.listing.zip, id).await,
-            (Source::Etcd(etcd), _) => etcd.zip(reader, zip).await,
-            (Source::Nats(nats), Case::One) => nats.get(reader, &which.listing.zip, id).await,
-            (Source::Nats(nats), _) => nats.zip(reader, zip, count).await,
             (Source::Postgres(postgres), Case::One) => postgres.get(reader, id).await,
             (Source::Postgres(postgres), Case::PriceFilter) => {
                 postgres.priced_from(reader, zip, min_price).await

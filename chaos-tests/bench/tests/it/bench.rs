@@ -96,8 +96,6 @@ fn the_paths_of_peers_are_checked_before_any_measurement() {
         ("paired", "--baseline", "--baseline:"),
         ("warehouse", "--postgres", "has no initdb"),
         ("compare", "--postgres", "has no initdb"),
-        ("compare", "--etcd", "--etcd:"),
-        ("compare", "--nats", "--nats:"),
     ] {
         let mut command = Command::new(BINARY);
         command.args([name, "--listings", "100", flag]).arg(dir.path().join("missing"));

@@ -3,7 +3,7 @@
 
 use std::io::Read;
 
-use crate::installation::{client, cluster_with, report, run};
+use crate::installation::{client, cluster_with, put, report, run};
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, Scrape, http};
 use platbook_client::changes::{ChangeOp, Event};
@@ -137,6 +137,88 @@ async fn check_lazy(client: &Client) {
         found.push(listing.decode().expect("it decodes"));
     }
     assert!(found == expected, "the snapshot differs");
+}
+
+/// The work that the store has done since it started.
+#[derive(Clone, Copy, Debug)]
+struct Work {
+    /// The router's calls that proposed operations to a shard, and the operations in them.
+    proposals: f64,
+    operations: f64,
+    /// The syncs of the logs of all nodes.
+    syncs: f64,
+    /// The listings that nodes sent to the router for ZIP reads.
+    scanned: f64,
+}
+
+impl Work {
+    async fn of(cluster: &Cluster) -> Work {
+        let router = Scrape::of(&cluster.router_address).await.expect("metrics");
+        let mut syncs = 0.0;
+        for node in &cluster.node_addresses {
+            syncs += metric(node, "platbook_log_syncs_total").await;
+        }
+        Work {
+            proposals: router.sum("platbook_router_batch_duration_seconds_count", "propose"),
+            operations: router.sum("platbook_router_batch_items_total", "propose"),
+            syncs,
+            scanned: router.sum("platbook_router_listings_scanned_total", ""),
+        }
+    }
+
+    /// Runs `task`, and returns the work that it took for each of its `listings`.
+    async fn per_listing(cluster: &Cluster, listings: usize, task: impl AsyncFnOnce()) -> Work {
+        let before = Work::of(cluster).await;
+        task().await;
+        let after = Work::of(cluster).await;
+        let listings = listings as f64;
+        Work {
+            proposals: (after.proposals - before.proposals) / listings,
+            operations: (after.operations - before.operations) / listings,
+            syncs: (after.syncs - before.syncs) / listings,
+            scanned: (after.scanned - before.scanned) / listings,
+        }
+    }
+}
+
+/// Counts stand in for throughput, which varies too much between runs to show a regression.
+#[tokio::test]
+async fn writes_and_zip_reads_take_a_bounded_number_of_operations_calls_and_syncs() {
+    // A write takes up to three steps: admit the message, write the row, confirm it.
+    const STEPS: f64 = 3.0;
+    const PUTS: usize = 40;
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = cluster_with(dir.path(), &[]).await;
+    let client = client(&cluster);
+    // This waits for the shards' first leaders, whose absence would make the router repeat calls.
+    load(&client, now_ms() - 10_000, 0).await;
+
+    let batch = Work::per_listing(&cluster, LISTINGS, async || {
+        assert_eq!(load(&client, now_ms(), LISTINGS).await, [LISTINGS as u64, 0]);
+    });
+    let batch = batch.await;
+    assert!((1.0..=STEPS).contains(&batch.operations), "{batch:?}");
+    assert!(batch.proposals < 0.1 && batch.syncs < 0.3, "a batch shares its calls: {batch:?}");
+
+    let single = Work::per_listing(&cluster, PUTS, async || {
+        for number in 0..PUTS {
+            put(&client, number, 1).await;
+        }
+    });
+    let single = single.await;
+    assert!((1.0..=STEPS).contains(&single.operations), "{single:?}");
+    // Sequential writes cannot share a sync, and a majority must make one for each.
+    assert!((2.0..=3.0 * (STEPS + 1.0)).contains(&single.syncs), "{single:?}");
+
+    let listings = client.zip(ZIP).collect().await.expect("the ZIP is read").len();
+    let read = Work::per_listing(&cluster, listings, async || {
+        let path = format!("/v1/zips/{ZIP}/listings?max_price=1000000");
+        let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+        assert_eq!(response.status, 200);
+    });
+    let read = read.await;
+    assert_eq!((read.scanned, read.operations), (1.0, 0.0), "{read:?}");
+    cluster.stop().await.expect("the cluster stops");
 }
 
 #[tokio::test]
