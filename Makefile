@@ -288,10 +288,6 @@ kills: setup ## Test the services while they, routers and nodes are killed (KILL
 	@KILLS=$(KILLS) $(TEST) --test search --test alerts --test warehouse -- --nocapture kills:: \
 	    --include-ignored --skip benchmark
 
-availability: setup build-dist ## Kill each process of an optimised installation with two replicas of everything (ARGS=...)
-	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B -m rigs.availability \
-	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
-
 sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
 	@cargo build --locked --quiet --profile swarm --package platbook-sim --features simulation
 	@"$(CARGO_TARGET_DIR)/swarm/platbook-sim" swarm --seeds $(SEEDS) --start $(START) --twice $(TWICE)
@@ -391,10 +387,3 @@ bench-growth: setup build-bench ## Measure scaling by listings, shards and nodes
 
 flames: setup build-bench ## Record flame graphs of the write path in docs/benchmarks
 	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/dist/platbook" docs/benchmarks
-
-# Former names.
-.PHONY: bench-kafka bench-search bench-warehouse-costs rehearsal rehearsal-failover streams
-bench-kafka bench-search bench-warehouse-costs: bench-plan
-rehearsal: cluster
-rehearsal-failover: cluster-failover
-streams: bench-streams

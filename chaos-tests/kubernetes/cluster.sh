@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
-# Tests the chart on a local Kubernetes cluster, using compiled programs. See cluster/__main__.py.
+# Tests the chart on a local Kubernetes cluster, using compiled programs. See ../rigs/kubernetes.
 #
 #   chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only | --failover | --identities | --restore]
 #
 # Requires root and 5 GB in /tmp. A failed run leaves its logs there.
 set -euo pipefail
 
-# `--short` is accepted for callers of `make rehearsal`.
 case ${2:-} in
-"" | --short | --api-only | --failover | --identities | --restore) ;;
+"" | --api-only | --failover | --identities | --restore) ;;
 *) echo "cluster: unknown scenario $2; use --api-only, --failover, --identities or --restore" >&2 && exit 2 ;;
 esac
 

@@ -3,9 +3,10 @@
 `make setup` makes this package importable in the interpreter that PLATBOOK_PYTHON names.
 
 - `launcher` starts processes and claims ports, and `served` runs `platbook serve`.
+- `processes` runs single servers, PostgreSQL and a mock Kafka broker.
 - `pull` imitates a RESO Web API.
 - `truth` compares every answer with a simulated market.
-- `availability` and `kubernetes` kill the processes of replicated installations.
+- `kubernetes` kills the processes of replicated installations.
 - `released` runs the tests of earlier releases.
 - `capacity` measures the whole system.
 """

@@ -13,7 +13,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from rigs.availability.processes import Postgres, Server, free_port
+from rigs.launcher import free_port
+from rigs.processes import Postgres, Server
 
 from . import accounting
 from .results import Usage, Usages

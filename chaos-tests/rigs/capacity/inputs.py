@@ -16,7 +16,8 @@ import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from rigs.availability.processes import MockKafka, Server, free_port, session, until
+from rigs.launcher import free_port, until
+from rigs.processes import MockKafka, Server, session
 
 from . import accounting, fitting, workload
 from .deployment import TIMEOUT_S, Relay, Site, client, isolate_environment

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import yaml
 
-from rigs.availability.processes import MockKafka, Process, Server, free_port, session
+from rigs.launcher import Process, free_port
+from rigs.processes import MockKafka, Server, session
 
 from . import accounting
 from .deployment import CALL_ERRORS, Client, Site

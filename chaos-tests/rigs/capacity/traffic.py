@@ -16,7 +16,7 @@ from urllib.parse import quote
 import polars as pl
 from polars import col
 
-from rigs.availability.processes import Server
+from rigs.processes import Server
 
 from . import seeds, workload
 from .country import EVENTS, Country, event_of, key

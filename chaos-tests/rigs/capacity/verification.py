@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from rigs.availability.processes import free_port
+from rigs.launcher import free_port
 
 from .deployment import CALL_ERRORS
 from .supervision import SINKS, Installation

@@ -1,4 +1,5 @@
 """Runs two replicas of every service under load, and kills the process of each pod in turn.
+Finally, PostgreSQL crashes and restarts.
 
 No service may be interrupted for more than 20 seconds. Afterwards, every acknowledged listing must
 exist, every `verify` command must pass, and every email must have arrived.
@@ -16,6 +17,7 @@ from .control import Plane
 from .pod import Pod, ready, running
 
 INTERRUPTION_SECONDS_MAX = 20
+POSTGRESQL_DOWN_SECONDS = 3
 # Batching delays count towards an interruption, so they are shorter than the defaults. So is the
 # time after which SQS redelivers the messages of a killed ingester.
 SETTINGS = """
@@ -76,6 +78,23 @@ def kill(pod: Pod, canaries: list[Canary], tasks: Tasks) -> dict[str, float]:
     return longest
 
 
+def restart_postgresql(plane: Plane, canaries: list[Canary], tasks: Tasks) -> dict[str, float]:
+    """Crashes the database, and returns the longest task of each canary, less the database's own outage."""
+    for canary in canaries:
+        canary.longest = 0
+    start = time.monotonic()
+    outside.crash_postgresql(plane, POSTGRESQL_DOWN_SECONDS)
+    outage = time.monotonic() - start
+    await_recovery(canaries, tasks)
+    longest = {canary.name: max(0, canary.longest - outage) for canary in canaries}
+    print(f"PostgreSQL was down for {outage:.1f} s: the longest task took {max(longest.values()):.1f} s more",
+          flush=True)
+    # Otherwise the outage would count towards the tasks that follow it.
+    for canary in canaries:
+        canary.longest = 0
+    return longest
+
+
 def verify_copies() -> None:
     """Runs every `verify` command."""
     release.verify()
@@ -116,6 +135,7 @@ def check(plane: Plane) -> None:
     pods = [pod for pod in running().values() if pod.component != "admin"]
     print(f"installed: {len(pods)} pods are ready", flush=True)
     rounds = [kill(pod, canaries, tasks) for pod in pods]
+    rounds.append(restart_postgresql(plane, canaries, tasks))
     for canary in canaries:
         canary.ends = True
     until("the load ends", lambda: not any(canary.thread.is_alive() for canary in canaries), 120)

@@ -9,16 +9,19 @@ import email
 import email.policy
 import os
 import shutil
+import signal
 import socket
+import subprocess
 import sys
 import threading
+import time
 from collections import Counter
 from typing import Any
 
 import boto3
 from aiosmtpd.controller import Controller
 
-from rigs.launcher import run
+from rigs.launcher import run, until
 
 from .api import create_secret
 from .control import ADDRESS, Plane
@@ -46,6 +49,25 @@ def spawn(plane: Plane, name: str, port: int, *words: str, user: str | None = No
     plane.spawn(name, *words, user=user, cwd="/", start_new_session=True).await_ready(lambda: listens(port), 120)
 
 
+def serve_postgresql(plane: Plane) -> None:
+    """Starts the server on its existing data, and waits until it accepts queries."""
+    programs, data = os.environ["POSTGRESQL_BIN"], plane.work / "postgresql"
+    spawn(plane, "postgresql", POSTGRES_PORT, f"{programs}/postgres", "-D", str(data), "-h", ADDRESS, "-k", "",
+          user="nobody")
+    # After a crash, the port opens before the recovery has ended.
+    probe = [f"{programs}/pg_isready", "--quiet", "--host", ADDRESS, "--username=platbook", "--dbname=postgres"]
+    until("PostgreSQL accepts queries", lambda: subprocess.run(probe, check=False).returncode == 0, 120)
+
+
+def crash_postgresql(plane: Plane, down_seconds: float) -> None:
+    """Stops the server without a checkpoint, and starts it again after `down_seconds`."""
+    lock = plane.work / "postgresql/postmaster.pid"
+    os.kill(int(lock.read_text().split()[0]), signal.SIGQUIT)
+    until("PostgreSQL has stopped", lambda: not lock.exists(), 120)
+    time.sleep(down_seconds)
+    serve_postgresql(plane)
+
+
 def start_postgresql(plane: Plane) -> str:
     """Starts a new server and returns its URL."""
     programs, data = os.environ["POSTGRESQL_BIN"], plane.work / "postgresql"
@@ -55,8 +77,7 @@ def start_postgresql(plane: Plane) -> str:
     run(f"{programs}/initdb", "--no-sync", "--auth=trust", "--username=platbook", str(data), user="nobody", cwd="/")
     with open(data / "pg_hba.conf", "a") as file:
         file.write(f"host all all {PODS} trust\n")
-    spawn(plane, "postgresql", POSTGRES_PORT, f"{programs}/postgres", "-D", str(data), "-h", ADDRESS, "-k", "",
-          user="nobody")
+    serve_postgresql(plane)
     return f"postgres://platbook@{ADDRESS}/postgres?sslmode=disable"
 
 

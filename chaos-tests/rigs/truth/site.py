@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import requests
-from rigs.availability.processes import Server, session
 from rigs.launcher import free_port
+from rigs.processes import Server, session
 
 from .listing import ZONE
 

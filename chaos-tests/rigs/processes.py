@@ -1,17 +1,14 @@
-"""Child processes, a TCP load balancer, PostgreSQL and a Kafka broker, all on loopback."""
+"""Platbook's servers, PostgreSQL and a Kafka broker, all on loopback."""
 
-import asyncio
 import os
 import shutil
 import subprocess
-import threading
-import time
 from pathlib import Path
 
 import confluent_kafka
 import requests
 
-from rigs.launcher import Process, free_port, until
+from rigs.launcher import Process, free_port
 
 START_TIMEOUT_S = 180
 session = requests.Session()
@@ -42,57 +39,6 @@ class Server:
 
     def wait_ready(self) -> None:
         self.process.await_ready(self.is_ready, START_TIMEOUT_S)
-
-
-class Balancer:
-    """Distributes connections among the ready servers, as a Kubernetes service does."""
-
-    def __init__(self, servers: list[Server]) -> None:
-        self.servers = servers
-        self.ready: list[Server] = []
-        self.connections = 0
-        self.port = free_port()
-        self.url = f"http://127.0.0.1:{self.port}"
-        threading.Thread(target=asyncio.run, args=[self.serve()], daemon=True).start()
-        threading.Thread(target=self.probe, daemon=True).start()
-        until("a server is ready", lambda: self.ready, START_TIMEOUT_S)
-
-    def probe(self) -> None:
-        def is_ready(server: Server) -> bool:
-            try:
-                # The log of a process that has exited may already be deleted.
-                return server.process.poll() is None and server.is_ready()
-            except (requests.RequestException, RuntimeError):
-                return False
-
-        while True:
-            self.ready = [server for server in self.servers if is_ready(server)]
-            time.sleep(1)
-
-    async def serve(self) -> None:
-        await (await asyncio.start_server(self.forward, "127.0.0.1", self.port)).serve_forever()
-
-    async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.connections += 1
-        try:
-            ready = self.ready
-            server = ready[self.connections % len(ready)]
-            upstream = await asyncio.open_connection("127.0.0.1", server.port)
-        except (OSError, ZeroDivisionError):
-            writer.close()
-            return
-        await asyncio.gather(copy(reader, upstream[1]), copy(upstream[0], writer))
-
-
-async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    try:
-        while data := await reader.read(1 << 16):
-            writer.write(data)
-            await writer.drain()
-    except OSError:
-        pass  # One end was killed.
-    finally:
-        writer.close()
 
 
 class MockKafka:

@@ -1,1 +1,0 @@
-"""`make availability`: kills each process of an installation with two replicas of everything."""
