@@ -30,9 +30,9 @@ replica-id-reused       --test=node     cluster::a_wiped_node_is_refused_and_com
 checksum-ignored        --lib           log::tests::damage::corruption_before_the_last_round_fails_recovery
 foreign-token           --lib           token::tests::each_fault_has_its_own_code
 silent-revision         --lib           store::tests::repairs::a_new_revision_of_the_same_body_is_a_change_from_level_5_on
-own-clock               --test=cli      clocks::the_process_with_the_wrong_clock_is_named_and_writes_keep_the_true_time
+own-clock               --test=system   clocks::the_process_with_the_wrong_clock_is_named_and_writes_keep_the_true_time
 never-reordered         --test=router   conditions::a_write_without_a_send_time_follows_one_from_a_clock_that_is_ahead
-early-refusal           --test=cli      interrupted::abandoned_writes_are_reported_and_never_make_a_condition_fail_early
+early-refusal           --test=system   interrupted::abandoned_writes_are_reported_and_never_make_a_condition_fail_early
 any-repeat              --test=router   conditions::only_a_retry_of_the_same_write_succeeds_twice
 never-confirmed         --lib           store::tests::repairs::a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed
 unnoticed-rewind        --lib           history::tests::a_point_of_a_lost_history_is_refused_after_its_position_has_been_overtaken
@@ -43,7 +43,7 @@ drop-late-versions      --test=protocol model::history::any_delivery_gives_the_h
 false-majority          --lib           store::tests::contents::a_damaged_replica_cannot_send_a_snapshot
 lag-ignored             --lib           replication::tests::a_replica_is_current_only_if_both_it_and_its_leader_say_so
 rebuild-stuck           --lib           plan::tests::a_rebuild_starts_again_when_the_disk_is_lost_again
-rows-uncompared         --test=cli      chaos::what_a_damaged_leader_has_decided_is_undone_or_reported
+rows-uncompared         --test=system   chaos::what_a_damaged_leader_has_decided_is_undone_or_reported
 END
 )
 

@@ -20,11 +20,14 @@ NOT_COMPILED = (
     ".config/test-*.tsv", ".config/mypy.ini", "ruff.toml", "rustfmt.toml", "deny.toml",
     "client/python/*", "chaos-tests/rigs/*", "chaos-tests/kubernetes/*", "chaos-tests/bite.sh",
 )
-# Files that name each other in scripts and templates. The tests of the command cover them.
+# Files that name each other in scripts and templates. The system tests cover them.
 DEPLOYMENT = ("ops/helm/*", "ops/image/*", "ops/install/*", "ops/monitoring/*", "ops/package/*", "ops/terraform/*")
 # The directories of a package that only its own tests use.
 TEST_DIRECTORIES = ("tests/", "fuzz/")
-COMMAND = "platbook"
+# The package that tests whole installations. It has no code of its own.
+SYSTEM = "platbook-system-tests"
+# The programs that the privileged tests start. Cargo does not know that they depend on them.
+PRIVILEGED_PROGRAMS = frozenset({"platbook", "platbook-chaos"})
 # The lint steps of the Makefile that are needed only if one of these files has changed.
 LINTS = {
     "formatting": ("*.rs", "*Cargo.toml", "rustfmt.toml"),
@@ -117,7 +120,7 @@ def select(changed: Collection[str], packages: Sequence[Package], sources: Mappi
         elif package:
             edited.setdefault(package.name, reason)
         elif matches(path, DEPLOYMENT):
-            selection.tests.setdefault(Tests(COMMAND), reason)
+            selection.tests.setdefault(Tests(SYSTEM), reason)
         elif not matches(path, NOT_COMPILED):
             return Selection(everything=reason)
 
@@ -129,18 +132,19 @@ def select(changed: Collection[str], packages: Sequence[Package], sources: Mappi
         elif used := package.test_dependencies & compiled.keys():
             selection.tests[Tests(package.name)] = f"its tests depend on {min(used)}"
     selection.tests = tests_reading(changed, packages, sources) | selection.tests
-    selection.skipped_steps = skipped_steps(changed, selection.tests)
+    selection.skipped_steps = skipped_steps(changed, selection.tests, selection.programs)
     if not compiled:
         selection.skipped_steps.add("doc tests")
     return selection
 
 
-def skipped_steps(changed: Collection[str], tests: Collection[Tests]) -> set[str]:
+def skipped_steps(changed: Collection[str], tests: Collection[Tests], programs: Collection[str]) -> set[str]:
     """Returns the names of the Makefile's steps that cannot be affected. Every other step runs."""
     skipped = {step for step, patterns in LINTS.items() if not any(matches(path, patterns) for path in changed)}
-    privileged = [Tests(COMMAND, module) for module in ("", "chaos", "disk", "start")]
+    privileged = [Tests(SYSTEM, module) for module in ("", "chaos", "disk", "start")]
+    is_affected = any(one in tests for one in [Tests("platbook-sim"), *privileged])
     # The second step runs the simulator that the first one builds.
-    if not any(one in tests for one in [Tests("platbook-sim"), *privileged]):
+    if not is_affected and PRIVILEGED_PROGRAMS.isdisjoint(programs):
         skipped |= {"simulator", "privileged and simulation"}
     return skipped
 

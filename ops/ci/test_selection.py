@@ -3,7 +3,7 @@
 import unittest
 
 from records import Module
-from selection import Selection, Tests, filterset, select
+from selection import SYSTEM, Selection, Tests, filterset, select
 from workspace import Package
 
 
@@ -11,6 +11,7 @@ def package(name: str, directory: str, uses: str = "", tests_use: str = "", prog
     return Package(name, directory, *(frozenset(names.split()) for names in (uses, tests_use, programs)))
 
 
+SYSTEM_TESTS = f"{SYSTEM}::system"
 PACKAGES = [
     package("protocol", "protocol"),
     package("client", "client", uses="protocol"),
@@ -18,6 +19,7 @@ PACKAGES = [
     package("node", "node", uses="protocol"),
     package("harness", "chaos-tests", uses="protocol", tests_use="node"),
     package("platbook", "ops/cli", uses="node client", programs="platbook"),
+    package(SYSTEM, "chaos-tests/system", tests_use="harness client"),
     package("search", "services/search", uses="client", tests_use="harness", programs="platbook-search"),
     package("sql", "services/sql", tests_use="harness", programs="platbook-sql"),
 ]
@@ -35,17 +37,18 @@ SOURCES = {
 }
 STARTS = {
     Module("quick", "node::node", "grow"): frozenset[str](),
-    Module("quick", "platbook::cli", "demo"): frozenset({"platbook", "platbook-search"}),
-    Module("quick", "platbook::cli", "load"): frozenset({"platbook"}),
-    Module("long", "platbook::cli", "-"): frozenset({"platbook"}),
+    Module("quick", SYSTEM_TESTS, "demo"): frozenset({"platbook", "platbook-search"}),
+    Module("quick", SYSTEM_TESTS, "load"): frozenset({"platbook"}),
+    Module("long", SYSTEM_TESTS, "-"): frozenset({"platbook"}),
     Module("long", "removed::removed", "old"): frozenset({"platbook-search"}),
 }
-BINARIES = {"node::node", "platbook::cli"}
+BINARIES = {"node::node", SYSTEM_TESTS}
 
 
 def selected(*changed: str, sources: dict[str, str] = SOURCES) -> set[str]:
     selection = select(changed, PACKAGES, sources)
-    return {"everything"} if selection.everything else {" ".join(tests).strip() for tests in selection.tests}
+    names = {" ".join(tests).strip().replace(SYSTEM, "system") for tests in selection.tests}
+    return {"everything"} if selection.everything else names
 
 
 class Packages(unittest.TestCase):
@@ -55,7 +58,7 @@ class Packages(unittest.TestCase):
         self.assertEqual(list(selection.programs), ["platbook-search"])
 
     def test_the_protocol_selects_every_test_that_depends_on_it(self) -> None:
-        self.assertEqual(selected("protocol/src/lib.rs"), {one.name for one in PACKAGES} - {"tls"})
+        self.assertEqual(selected("protocol/src/lib.rs"), {one.name for one in PACKAGES} - {"tls", SYSTEM} | {"system"})
 
     def test_a_dependency_of_tests_changes_no_program_and_no_dependant(self) -> None:
         self.assertEqual(selected("node/src/lib.rs"), {"node", "platbook", "harness"})
@@ -74,7 +77,7 @@ class Packages(unittest.TestCase):
 
 class Files(unittest.TestCase):
     def test_a_test_module_selects_itself_and_its_users(self) -> None:
-        self.assertEqual(selected("chaos-tests/system/tests/it/guides.rs"), {"platbook guides", "platbook demo"})
+        self.assertEqual(selected("chaos-tests/system/tests/it/guides.rs"), {"system guides", "system demo"})
 
     def test_other_files_of_tests_select_the_package_but_no_dependant(self) -> None:
         for path in ("node/tests/it/main.rs", "node/tests/it/deleted.rs", "node/tests/sample.json"):
@@ -84,14 +87,14 @@ class Files(unittest.TestCase):
         self.assertEqual(selected("services/search/tests/python/used_by_store.py"), {"search", "sql"})
 
     def test_a_page_selects_only_its_readers(self) -> None:
-        self.assertEqual(selected("docs/load.md"), {"platbook load"})
+        self.assertEqual(selected("docs/load.md"), {"system load"})
         self.assertEqual(selected("docs/other.md"), set())
 
     def test_a_script_passes_a_change_on_to_the_tests_that_run_it(self) -> None:
-        self.assertEqual(selected("docs/serve.md"), {"platbook guides", "platbook demo"})
-        self.assertEqual(selected("chaos-tests/rigs/launcher.py"), {"platbook guides", "platbook demo"})
+        self.assertEqual(selected("docs/serve.md"), {"system guides", "system demo"})
+        self.assertEqual(selected("chaos-tests/rigs/launcher.py"), {"system guides", "system demo"})
         self.assertEqual(selected("chaos-tests/rigs/truth/site.py"), set())
-        self.assertEqual(selected("docs/python.md"), {"platbook python", "platbook demo"})
+        self.assertEqual(selected("docs/python.md"), {"system python", "system demo"})
 
     def test_an_unknown_user_of_the_root_may_read_anything(self) -> None:
         module = {"node/tests/it/walk.rs": 'Path::new("..")'}
@@ -99,14 +102,17 @@ class Files(unittest.TestCase):
         script = {"node/tests/walk.py": "ROOT = Path(__file__).parents[2]"}
         self.assertEqual(selected("docs/other.md", sources=script), {"node"})
 
-    def test_the_chart_selects_the_tests_of_the_command(self) -> None:
-        self.assertEqual(selected("ops/helm/platbook/values.yaml"), {"platbook"})
+    def test_the_chart_selects_the_system_tests(self) -> None:
+        self.assertEqual(selected("ops/helm/platbook/values.yaml"), {"system"})
 
 
 class Steps(unittest.TestCase):
     def test_a_sink_needs_no_simulation_and_no_other_language(self) -> None:
         skipped = select(["services/search/src/index.rs"], PACKAGES, SOURCES).skipped_steps
         self.assertEqual(skipped, {"web", "python", "simulator", "privileged and simulation"})
+
+    def test_the_command_needs_the_privileged_tests_although_they_do_not_link_it(self) -> None:
+        self.assertEqual(select(["ops/cli/src/main.rs"], PACKAGES, SOURCES).skipped_steps, {"web", "python"})
 
     def test_the_store_needs_every_step_for_rust(self) -> None:
         self.assertEqual(select(["node/src/lib.rs"], PACKAGES, SOURCES).skipped_steps, {"web", "python"})
@@ -120,13 +126,13 @@ class Filters(unittest.TestCase):
     def test_a_sink_selects_the_modules_that_start_it_and_those_without_a_record(self) -> None:
         self.assertEqual(self.terms("quick"), [
             "package(=search)",
-            "binary_id(=platbook::cli) & test(/^demo::/)",
+            f"binary_id(={SYSTEM_TESTS}) & test(/^demo::/)",
             "(kind(test) - (binary_id(=node::node) & test(/^grow::/)"
-            " | binary_id(=platbook::cli) & test(/^demo::/) | binary_id(=platbook::cli) & test(/^load::/)))",
+            f" | binary_id(={SYSTEM_TESTS}) & test(/^demo::/) | binary_id(={SYSTEM_TESTS}) & test(/^load::/)))",
         ])
 
     def test_the_record_of_one_tier_excludes_no_test_of_the_other(self) -> None:
-        self.assertEqual(self.terms("long")[2], "(kind(test) - (binary_id(=platbook::cli) & not test(::)))")
+        self.assertEqual(self.terms("long")[2], f"(kind(test) - (binary_id(={SYSTEM_TESTS}) & not test(::)))")
 
     def test_everything_ignores_the_record(self) -> None:
         self.assertEqual(filterset(Selection(everything="a reason"), "long", STARTS, BINARIES), "all()")
