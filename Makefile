@@ -41,7 +41,7 @@ NEXTEST := cargo nextest run --locked --workspace
 SIM_TARGET := --bin platbook-sim --features platbook-sim/simulation --config chaos-tests/sim/assertions.toml
 SIM := $(CARGO_TARGET_DIR)/debug/platbook-sim
 
-CARGO_DENY := 0.20.2
+CARGO_DENY := 0.22.3
 # `make chaos`: the number of faults, the random seed and the duration.
 ROUNDS ?= 20
 KILLS ?= 20

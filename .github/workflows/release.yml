@@ -43,7 +43,7 @@ jobs:
               --env CARGO_TARGET_DIR=/platbook/.cache/target rust:1.100-bookworm sh -ec '
                   git config --global --add safe.directory /platbook
                   make package DIST=/platbook/dist
-                  ops/setup/cargo-deny.sh 0.20.2
+                  ops/setup/cargo-deny.sh 0.22.3
                   PATH="/platbook/.cache/bin:$PATH" cargo deny --locked check'
           sudo chown --recursive "$USER" .cache dist
       - name: Image
