@@ -104,6 +104,11 @@ FAULT_STEP := "privileged and simulation" \
      { ops/ci/privileged.sh --if-permitted $(PRIVILEGED); } || status=$$?; wait $$!; exit $$status'
 SIM_STEP := "simulator" "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
     ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet"
+# The long tier starts with the chaos tests, which run alone and leave half of the cores idle. The
+# simulator is compiled meanwhile, at the lowest priority; its own step then reports any error. The
+# delay lets nextest take Cargo's lock first. The simulations do not run this early, because their
+# watchdog could mistake the busy remainder of the tier for a deadlock.
+COMPILE_SIM_MEANWHILE := { sleep 30; nice -n 19 $(BUILD) $(SIM_TARGET); } &>/dev/null & trap wait EXIT
 # Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
 # of .config/nextest.toml; the arguments $(2) can change its filter. $(3) is a prefix for the reports.
 TIER = mkdir -p target/nextest; : >target/nextest/$(3)$(1).cpu; status=0; \
@@ -172,7 +177,7 @@ test: setup-programs ## Run every lint, and the tests of every crate and service
 
 test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test-long" $(BUILD_STEP) \
-	    "tests"      '$(call TIER,long,--ignore-default-filter -E "not default()")' \
+	    "tests"      '$(COMPILE_SIM_MEANWHILE); $(call TIER,long,--ignore-default-filter -E "not default()")' \
 	    $(SIM_STEP) \
 	    $(FAULT_STEP)
 
