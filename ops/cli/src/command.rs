@@ -1,14 +1,14 @@
 //! Defines the subcommands and dispatches each to its module.
 
 use clap::{Parser, Subcommand};
+use platbook_bulk::{export, load, reconcile};
 use platbook_program::settings::{self, Invocation};
 use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    certs, changes, chaos, cluster, debug, demo, dev, doctor, explain, export, groups, listings,
-    lists, load, logging, plan, program, reconcile, serve, servers, setup, shutdown, traces,
-    version, zip,
+    certs, changes, chaos, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
+    logging, plan, program, serve, servers, setup, shutdown, traces, version, zip,
 };
 
 /// A replicated store for real-estate listings.

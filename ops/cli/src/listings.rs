@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use platbook_bulk::input::InputArgs;
 use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written};
 use platbook_parser::{Parsed, Parser, WarningKind};
 use platbook_source::Keys;
 use serde_json::{Value, json};
 
-use crate::input::InputArgs;
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 use crate::table::{self, Column, optional as cell};

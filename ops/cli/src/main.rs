@@ -1,8 +1,8 @@
 //! The `platbook` binary, which contains the store's servers and the command-line client.
 //!
 //! [`command`] defines the subcommands and dispatches each to its module. Services with heavy
-//! dependencies are separate executables, which [`program`] launches. Commands share [`input`] for
-//! reading files and [`screen`] for progress; configuration, logging and output formats come from
+//! dependencies are separate executables, which [`program`] launches. [`platbook_bulk`] has
+//! `load`, `reconcile` and `export`. Configuration, logging, progress and output formats come from
 //! [`platbook_program`].
 
 mod certs;
@@ -16,28 +16,19 @@ mod demo;
 mod dev;
 mod doctor;
 mod explain;
-mod export;
 mod feed_accept;
 mod feed_gaps;
 mod groups;
 mod help;
-mod input;
 mod listings;
 mod lists;
-mod load;
-mod lookup;
 mod nodes;
-mod own_files;
 mod plan;
 mod program;
-mod reconcile;
 mod recover;
-mod removal;
 mod repair_clock;
 mod republish;
 mod sales;
-mod scope;
-mod screen;
 mod serve;
 mod servers;
 mod services;
@@ -50,7 +41,7 @@ mod zip;
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_NOT_FOUND, EXIT_USAGE};
 use platbook_program::settings::Scope;
 use platbook_program::sibling::{KEYS_OF_PROGRAMS, Missing};
-use platbook_program::{logging, output, scratch, settings, shutdown, table};
+use platbook_program::{logging, output, scratch, screen, settings, shutdown, table};
 
 /// Configuration tables whose keys have no corresponding flag.
 const TABLES_WITHOUT_FLAGS: [&str; 5] =

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use futures_util::future::join_all;
 use jiff::Timestamp;
+use platbook_bulk::export::Target;
 use platbook_node::config::Peer;
 use platbook_node::recovery::{Plan, Recovery, Salvage, Survivors};
 use platbook_protocol::ShardId;
@@ -14,7 +15,6 @@ use platbook_protocol::frame::{Decompressor, Dictionary};
 use platbook_protocol::map::Node;
 use tokio::net::TcpStream;
 
-use crate::export::Target;
 use crate::output;
 use crate::screen::Screen;
 use crate::table::{self, Column};

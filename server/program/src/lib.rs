@@ -19,6 +19,7 @@ pub mod parent;
 mod reference;
 pub mod run;
 pub mod scratch;
+pub mod screen;
 pub mod settings;
 pub mod shutdown;
 pub mod sibling;
