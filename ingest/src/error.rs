@@ -1,38 +1,10 @@
-//! Errors from the ingester, the feed server and the sender.
+//! Errors from the ingester and the sender.
 
 use platbook_server::AccessError;
 pub use platbook_server::ListenError;
 
-use crate::feed::StoreError;
 use crate::lines::LineError;
 use crate::queue::QueueError;
-
-/// Why a feed server stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// A fault probability is out of range.
-    #[error("{name} is {value}, which is not between 0 and 1")]
-    NotAProbability {
-        /// The flag.
-        name: &'static str,
-        /// The configured value.
-        value: f64,
-    },
-    /// The listen address could not be bound.
-    #[error(transparent)]
-    Listen(#[from] ListenError),
-    /// The message store failed.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// A configured or recovered queue is invalid.
-    #[error("cannot open queue {name}: {reason}")]
-    Queue {
-        /// The queue name.
-        name: String,
-        /// The service's error message.
-        reason: String,
-    },
-}
 
 /// Why sending stopped.
 #[derive(Debug, thiserror::Error)]

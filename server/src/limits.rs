@@ -85,6 +85,20 @@ impl Default for Http2Limits {
 }
 
 impl Limits {
+    /// Returns the limits for a server that has a few known clients.
+    pub fn for_known_clients() -> Limits {
+        Limits {
+            // Longer than the 90 s for which clients keep idle connections, so that clients close
+            // them.
+            header_timeout: Duration::from_secs(120),
+            idle_timeout: None,
+            write_timeout: None,
+            // Large enough to read a batch of messages in a few system calls.
+            http1_buffer_bytes: 408 << 10,
+            ..Limits::default()
+        }
+    }
+
     /// Returns an HTTP/1.1 and HTTP/2 connection builder that applies these limits.
     pub(crate) fn http(&self, tasks: Tasks) -> auto::Builder<Tasks> {
         let mut builder = auto::Builder::new(tasks);

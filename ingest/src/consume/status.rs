@@ -4,7 +4,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use platbook_server::{FullResponse, ListenError, Security, Server, Status, WithStatus, text};
+use platbook_server::{
+    FullResponse, Limits, ListenError, Security, Server, Status, WithStatus, text,
+};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -13,7 +15,6 @@ use super::history::Tracker;
 use super::ingester::Ingest;
 use super::retries::BACK_SECONDS_MAX;
 use super::stats::IN_FLIGHT_ALARM;
-use crate::config::limits;
 
 /// How often to read the queue's depth.
 const DEPTH_EVERY: Duration = Duration::from_secs(10);
@@ -150,12 +151,13 @@ pub(super) async fn bind(
     default: SocketAddr,
     security: &Security,
 ) -> Result<Server, ListenError> {
-    match Server::bind(address, security.clone(), limits()).await {
+    match Server::bind(address, security.clone(), Limits::for_known_clients()).await {
         Err(ListenError::Bind { source, .. })
             if address == default && source.kind() == ErrorKind::AddrInUse =>
         {
             let any_port = SocketAddr::new(address.ip(), 0);
-            let server = Server::bind(any_port, security.clone(), limits()).await?;
+            let server =
+                Server::bind(any_port, security.clone(), Limits::for_known_clients()).await?;
             warn!(
                 address = %server.address(),
                 "{default} is in use; serving probes and metrics on a free port (set --listen)"

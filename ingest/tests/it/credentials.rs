@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use crate::scripted::{Call, Scripted, json};
-use platbook_ingest::config::{QueueConfig, ServeConfig};
-use platbook_ingest::feed::Server;
+use platbook_ingest::config::QueueConfig;
 use platbook_ingest::queue::QueueClient;
+use platbook_queue::{ServeConfig, Server};
 use platbook_server::Clock;
 use serde_json::json as value;
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! The ingester with several routers, of which the first one fails.
 
-use platbook_ingest::config::ServeConfig;
+use platbook_queue::ServeConfig;
 
 use crate::scripted::{Reply, Scripted, problem};
 use crate::setup::{Setup, all_done, keys, quarantined, upsert};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use platbook_ingest::Ingester;
-use platbook_ingest::config::ServeConfig;
+use platbook_queue::ServeConfig;
 use serde_json::json as value;
 
 use crate::scripted::{json, problem};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use platbook_ingest::config::ServeConfig;
 use platbook_protocol::problem::{Code, Problem};
+use platbook_queue::ServeConfig;
 use platbook_watch::Awaited;
 use serde_json::{Value, json as value};
 use tokio::sync::watch;

@@ -9,8 +9,9 @@ use crate::setup::{
     Setup, TIMEOUT, all_done, any_port, key_of, keys, lines_of, quarantined, queue_config, upsert,
 };
 use platbook_ingest::Ingester;
-use platbook_ingest::config::{IngestConfig, ServeConfig};
+use platbook_ingest::config::IngestConfig;
 use platbook_ingest::queue::Depth;
+use platbook_queue::ServeConfig;
 use serde_json::json as value;
 use tokio::sync::Semaphore;
 

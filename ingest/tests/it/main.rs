@@ -2,7 +2,6 @@
 
 mod credentials;
 mod failover;
-mod feed;
 mod history;
 mod hold;
 mod ingest;

@@ -9,7 +9,7 @@ use crate::setup::{Setup, all_done, keys, quarantined};
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
-use platbook_ingest::config::ServeConfig;
+use platbook_queue::ServeConfig;
 use serde_json::json as value;
 
 fn pointer(key: &str) -> String {

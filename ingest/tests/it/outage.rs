@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::scripted::{Call, Reply, json};
 use crate::setup::{Setup, TIMEOUT, key_of, keys, lines_of, upsert};
-use platbook_ingest::config::ServeConfig;
+use platbook_queue::ServeConfig;
 use serde_json::{Value, json as value};
 
 /// Accepts all lines except those with even keys, whose shard is unavailable.

@@ -1,13 +1,12 @@
-//! The feed against an independent client (boto3), and the ingester against an independent SQS
-//! and S3 (moto). `PLATBOOK_PYTHON` names a Python that has both; `make test` sets it.
+//! The ingester against an independent SQS and S3 (moto). `PLATBOOK_PYTHON` names a Python that has
+//! it; `make test` sets it.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::Duration;
 
 use crate::scripted::{Call, Scripted, json};
-use platbook_ingest::config::{IngestConfig, QueueConfig, ServeConfig};
-use platbook_ingest::feed::Server;
+use platbook_ingest::config::{IngestConfig, QueueConfig};
 use platbook_ingest::queue::QueueClient;
 use platbook_ingest::run;
 use serde_json::{Value, json as value};
@@ -24,23 +23,6 @@ fn python(script: &str) -> Command {
     let mut command = Command::new(python);
     command.arg(dir.join(script)).kill_on_drop(true);
     command
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_feed_is_compatible_with_boto3() {
-    let listen = "127.0.0.1:0".parse().expect("an address");
-    let server = Server::bind(ServeConfig { listen, ..ServeConfig::default() }).await;
-    let server = server.expect("binds");
-    let endpoint = format!("http://{}", server.local_addr());
-    let stop = CancellationToken::new();
-    let serving = tokio::spawn(server.run(stop.clone()));
-    let ended = python("feed.py").arg(endpoint).output();
-    let ended = tokio::time::timeout(TIMEOUT, ended).await.expect("ends").expect("runs");
-    let output = String::from_utf8_lossy(&ended.stdout).into_owned()
-        + &String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.success(), "{output}");
-    stop.cancel();
-    serving.await.expect("no panic").expect("no failure");
 }
 
 /// moto, with messages in its queue.

@@ -1,9 +1,8 @@
 //! Tests an ingester against the regions and permissions of SQS.
 
-use platbook_ingest::config::{QueueConfig, ServeConfig};
-use platbook_ingest::feed::Server;
+use platbook_ingest::config::QueueConfig;
 use platbook_ingest::queue::QueueClient;
-use platbook_ingest::{Action, Policy};
+use platbook_queue::{Action, Policy, ServeConfig, Server};
 use serde_json::json as value;
 use tokio_util::sync::CancellationToken;
 

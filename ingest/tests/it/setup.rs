@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::scripted::{Call, Reply, Scripted, json};
-use platbook_ingest::config::{IngestConfig, QueueConfig, ServeConfig};
-use platbook_ingest::error::{IngestError, ServeError};
-use platbook_ingest::feed::Server;
+use platbook_ingest::Ingester;
+use platbook_ingest::config::{IngestConfig, QueueConfig};
+use platbook_ingest::error::IngestError;
 use platbook_ingest::queue::{Depth, QueueClient};
-use platbook_ingest::{Ingester, Policy};
 use platbook_protocol::TimeMs;
+use platbook_queue::{Policy, ServeConfig, ServeError, Server};
 use platbook_server::Clock;
 use platbook_watch::Awaited;
 use serde_json::{Value, json as value};

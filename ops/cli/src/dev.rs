@@ -13,8 +13,9 @@ use http::Uri;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use platbook_ingest::{IngestConfig, ServeConfig, feed};
+use platbook_ingest::IngestConfig;
 use platbook_node::NodeConfig;
+use platbook_queue::ServeConfig;
 use platbook_router::Config as RouterConfig;
 use platbook_server::durable;
 use platbook_tls::{Role, Source};
@@ -89,7 +90,8 @@ pub(crate) async fn run(
     let config: ServeConfig = parsed(&["feed", "--listen", &args.feed.to_string()], |argv| {
         argv.extend(["--data".into(), args.data.join("feed").into_os_string()]);
     })?;
-    components.start("feed".to_string(), |stop| async { Ok(feed::serve(config, stop).await?) });
+    components
+        .start("feed".to_string(), |stop| async { Ok(platbook_queue::serve(config, stop).await?) });
     let (listen, nodes) = (args.listen.to_string(), addresses.nodes.join(","));
     let argv = ["router", "--listen", &listen, "--nodes", &nodes];
     let mut config: RouterConfig = parsed(&argv, |argv| {

@@ -66,8 +66,9 @@ fn exit_code(error: &anyhow::Error) -> u8 {
 
 /// Returns whether the command rejected its arguments before changing anything.
 fn is_usage(error: &anyhow::Error) -> bool {
-    use platbook_ingest::error::{IngestError, ServeError};
+    use platbook_ingest::error::IngestError;
     use platbook_node::NodeError;
+    use platbook_queue::ServeError;
     use platbook_router::RouterError;
     use platbook_server::ListenError;
     use platbook_server::trace::CollectorError;

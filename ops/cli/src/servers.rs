@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use platbook_http::SecretUrl;
-use platbook_ingest::{Action, IngestConfig, Ingester, Policy, SendConfig, ServeConfig, feed};
+use platbook_ingest::send::{send, terminal_progress};
+use platbook_ingest::{IngestConfig, Ingester, SendConfig};
 use platbook_listing::mapping;
 use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning, run_tuned};
 use platbook_parser::Zone;
+use platbook_queue::{Action, Policy, ServeConfig};
 use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
 use platbook_server::Clock;
@@ -67,12 +69,12 @@ pub(crate) fn run_feed(args: FeedArgs) -> anyhow::Result<()> {
             let QueueArgs { config, region, deny } = *args;
             let policy = Policy::new(region);
             policy.deny(&deny);
-            Ok(feed::Server::bind(config).await?.with_policy(policy).run(stop).await?)
+            Ok(platbook_queue::Server::bind(config).await?.with_policy(policy).run(stop).await?)
         }),
         FeedAction::Dismiss(args) => shutdown::runtime()?.block_on(feed_gaps::dismiss(*args)),
         FeedAction::Accept(args) => shutdown::runtime()?.block_on(feed_accept::run(*args)),
         FeedAction::Send(config) => shutdown::serve(|stop| async {
-            let sent = feed::send(config, stop, feed::terminal_progress()).await?;
+            let sent = send(config, stop, terminal_progress()).await?;
             let cut = if sent.is_cut_short { ", then stopped" } else { "" };
             output::line(&format!("{} messages sent{cut}", sent.messages))
         }),

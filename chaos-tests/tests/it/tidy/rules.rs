@@ -22,7 +22,7 @@ const HIDDEN: [(&str, &[&str], &str); 4] = [
     ),
     (
         "aws_",
-        &["ingest/src/queue", "ingest/tests", "server/aws"],
+        &["ingest/src/queue", "ingest/tests", "ingest/queue/tests", "server/aws"],
         "access the AWS SDK through `ingest/src/queue` or `server/aws`",
     ),
     ("openraft", &["node/src/raft"], "access openraft through `node/src/raft`"),

@@ -1,4 +1,4 @@
-//! The local feed: an SQS-compatible queue server with seeded fault injection, and a sender.
+//! The local queue of `platbook feed serve`: an SQS-compatible server with seeded fault injection.
 //!
 //! - `server` handles HTTP, and `service` dispatches to the actions in `queues`, `send_message`,
 //!   `receive_message` and `delete_message`. They share `attributes`, `settings`, `handle` and
@@ -7,9 +7,9 @@
 //! - `store` keeps messages on `disk` or in `memory` and writes the `journal`. `record` defines the
 //!   log format, `recovery` replays the log, and `damage` classifies invalid records.
 //! - `policy` refuses requests for another region, and denied actions.
-//! - `send` sends files of messages to a queue.
 
 mod attributes;
+mod config;
 mod damage;
 mod delete_message;
 mod disk;
@@ -18,13 +18,12 @@ mod handle;
 mod journal;
 mod memory;
 mod metrics;
-pub(crate) mod policy;
+mod policy;
 mod queue;
 mod queues;
 mod receive_message;
 mod record;
 mod recovery;
-mod send;
 mod send_message;
 mod server;
 mod service;
@@ -32,6 +31,7 @@ mod service_error;
 mod settings;
 mod store;
 
-pub use send::{Progress, Sent, send, terminal_progress};
-pub use server::{Server, serve};
+pub use config::ServeConfig;
+pub use policy::{Action, Policy};
+pub use server::{ServeError, Server, serve};
 pub use store::StoreError;

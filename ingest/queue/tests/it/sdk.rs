@@ -11,9 +11,7 @@ use aws_sdk_sqs::types::{
     DeleteMessageBatchRequestEntry, Message, MessageAttributeValue, MessageSystemAttributeName,
     MessageSystemAttributeValue, QueueAttributeName, SendMessageBatchRequestEntry,
 };
-use platbook_ingest::ServeConfig;
-use platbook_ingest::error::ServeError;
-use platbook_ingest::feed::Server;
+use platbook_queue::{ServeConfig, ServeError, Server};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -10,19 +10,20 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
-use platbook_server::{Clock, FullResponse, Security, Status, WithStatus, text};
+use platbook_server::{
+    Clock, FullResponse, Limits, ListenError, Security, Status, WithStatus, text,
+};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 
+use super::config::ServeConfig;
 use super::faults::Faults;
 use super::policy::Policy;
 use super::service::Service;
 use super::service_error::{Code, ServiceError};
 use super::settings::RawAttributes;
 use super::store::{Store, StoreConfig, StoreError};
-use crate::config::{ServeConfig, limits};
-use crate::error::ServeError;
 
 /// Largest request: a batch of 1 MiB in which every character is escaped, and the JSON around it.
 const REQUEST_BYTES_MAX: usize = 8 << 20;
@@ -31,6 +32,33 @@ static REQUEST_MEMORY: Semaphore = Semaphore::const_new(256 << 20);
 
 /// How long the store may take to end after its last handle was dropped.
 const STORE_ENDS_WITHIN: Duration = Duration::from_secs(5);
+
+/// Why a feed server stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// A fault probability is out of range.
+    #[error("{name} is {value}, which is not between 0 and 1")]
+    NotAProbability {
+        /// The flag.
+        name: &'static str,
+        /// The configured value.
+        value: f64,
+    },
+    /// The listen address could not be bound.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// The message store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A configured or recovered queue is invalid.
+    #[error("cannot open queue {name}: {reason}")]
+    Queue {
+        /// The queue name.
+        name: String,
+        /// The service's error message.
+        reason: String,
+    },
+}
 
 /// A feed server that is bound but not yet serving.
 #[derive(Debug)]
@@ -56,8 +84,12 @@ impl Server {
     pub async fn bind_with(config: ServeConfig, clock: Clock) -> Result<Server, ServeError> {
         let faults = faults_of(&config)?;
         let (listen, insecure) = (config.listen, config.insecure);
-        let server =
-            platbook_server::Server::bind(listen, Security::plain(insecure), limits()).await?;
+        let server = platbook_server::Server::bind(
+            listen,
+            Security::plain(insecure),
+            Limits::for_known_clients(),
+        )
+        .await?;
         let store = StoreConfig {
             data: config.data,
             journal: config.journal,
@@ -78,7 +110,6 @@ impl Server {
     }
 
     /// Refuses the requests that `policy` does not allow.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_policy(mut self, policy: Policy) -> Server {
         self.service.policy = policy;

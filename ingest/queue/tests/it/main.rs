@@ -1,0 +1,4 @@
+//! The integration tests of `platbook-queue`.
+
+mod python;
+mod sdk;
