@@ -1,37 +1,25 @@
-//! Gregorian calendar arithmetic for parsing timestamps.
+//! Converts the dates and times of day in timestamps to milliseconds.
+
+use jiff::civil::{Date, date};
+
+const EPOCH: Date = date(1970, 1, 1);
+const DAY_MS: i64 = 86_400_000;
 
 /// Converts a date to milliseconds since the Unix epoch, or returns `None` if it is invalid.
 pub(super) fn date_ms(year: i64, month: i64, day: i64) -> Option<i64> {
-    let exists = (1..=12).contains(&month) && day >= 1 && day <= days_in(year, month);
-    exists.then(|| days_since_epoch(year, month, day) * 86_400_000)
+    // jiff allocates its errors, and some feeds have `0000-00-00` in every listing. So it is asked
+    // only about the first of a month that exists.
+    let month = (1..=12).contains(&month).then_some(month as i8)?;
+    let first = Date::new(year.try_into().ok()?, month, 1).ok()?;
+    let exists = (1..=i64::from(first.days_in_month())).contains(&day);
+    exists.then(|| first.duration_since(EPOCH).as_secs() * 1_000 + (day - 1) * DAY_MS)
 }
 
-/// Milliseconds since midnight. A leap second reads as the first second of the next minute.
+/// Milliseconds since midnight. A leap second reads as the first second of the next minute, whereas
+/// jiff would repeat the second before it.
 pub(super) fn time_ms(hour: i64, minute: i64, second: i64) -> Option<i64> {
     let exists = hour <= 23 && minute <= 59 && second <= 60;
     exists.then_some(((hour * 60 + minute) * 60 + second) * 1_000)
-}
-
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days from 1970-01-01, for years from 0.
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    const BEFORE_MONTH: [i64; 12] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
-    let leap_day = i64::from(month > 2 && is_leap(year));
-    let last = year - 1;
-    let leap_years = last.div_euclid(4) - last.div_euclid(100) + last.div_euclid(400);
-    year * 365 + leap_years + BEFORE_MONTH[(month - 1) as usize] + leap_day + day - 719_528
 }
 
 #[cfg(test)]
@@ -39,16 +27,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_follows_the_one_before() {
-        let mut expected = days_since_epoch(1970, 1, 1);
-        assert_eq!(expected, 0);
-        for year in 1970..=2500 {
-            for month in 1..=12 {
-                for day in 1..=days_in(year, month) {
-                    assert_eq!(days_since_epoch(year, month, day), expected);
-                    expected += 1;
+    fn every_day_follows_the_one_before_and_no_other_date_exists() {
+        let mut expected = 0;
+        for year in 1970..2100 {
+            for month in 0..=13 {
+                for ms in (0..=32).filter_map(|day| date_ms(year, month, day)) {
+                    assert_eq!(ms, expected, "{year}-{month}");
+                    expected += DAY_MS;
                 }
             }
         }
+        assert_eq!(expected, 4_102_444_800_000);
+    }
+
+    #[test]
+    fn every_year_of_four_digits_is_read() {
+        assert_eq!(date_ms(0, 1, 1), Some(-62_167_219_200_000));
+        assert_eq!(date_ms(9999, 12, 31), Some(253_402_214_400_000));
+        assert_eq!([date_ms(2100, 2, 29), date_ms(2024, 257, 1), date_ms(2024, 1, 257)], [None; 3]);
+    }
+
+    #[test]
+    fn a_leap_second_is_the_start_of_the_next_minute() {
+        assert_eq!([time_ms(23, 59, 60), time_ms(23, 59, 61)], [Some(DAY_MS), None]);
     }
 }
