@@ -125,7 +125,8 @@ fn make(shape: &str) -> GeneratedInput {
             text("", each(&|listing| row(listing, "\"")), "").with_header(&listings[0])
         }
         "utf-16" => {
-            let wide: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let wide: Vec<u8> =
+                format!("\u{feff}{lines}").encode_utf16().flat_map(u16::to_le_bytes).collect();
             let text_bytes = wide.len();
             packed(wide, text_bytes)
         }

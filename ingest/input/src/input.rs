@@ -180,9 +180,10 @@ impl Input {
 
     fn try_next(&mut self) -> Result<Option<Record>, ShapeError> {
         if let State::Start = self.state {
-            let Some(encoding) = self.text.encoding(self.options.encoding)? else {
+            if !self.text.start(self.options.encoding)? {
                 return Ok(None);
-            };
+            }
+            let encoding = self.text.encoding();
             let limits =
                 Limits { options: self.options.clone(), layout: self.layout.clone(), encoding };
             self.state =

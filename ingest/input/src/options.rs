@@ -12,8 +12,8 @@ pub struct Options {
     /// The name of the listing ID field or column. It identifies a table's header row and
     /// distinguishes a listing from a page of listings.
     pub id_name: String,
-    /// The encoding of text without a byte order mark. `None` means UTF-8 unless UTF-16 is
-    /// detected.
+    /// The encoding of text without a byte order mark. `None` means UTF-8, or the encoding that a
+    /// RETS response declares.
     pub encoding: Option<Encoding>,
     /// The decimal separator in tables. `None` infers it from the data.
     pub decimal: Option<Decimal>,
@@ -59,18 +59,9 @@ pub enum IdColumn {
     Ignored,
 }
 
-/// A text encoding.
+/// A text encoding, named by a label of the WHATWG Encoding Standard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    /// UTF-8.
-    Utf8,
-    /// Windows-1252, which is also used for ISO 8859-1.
-    Windows1252,
-    /// Little-endian UTF-16.
-    Utf16Le,
-    /// Big-endian UTF-16.
-    Utf16Be,
-}
+pub struct Encoding(pub(crate) &'static encoding_rs::Encoding);
 
 /// The decimal separator of a table's numbers; the other character separates thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,33 +80,19 @@ pub struct UnknownName {
     known: &'static str,
 }
 
-impl Encoding {
-    const NAMES: &str = "utf-8, windows-1252, utf-16le or utf-16be";
-}
-
 impl FromStr for Encoding {
     type Err = UnknownName;
 
     fn from_str(name: &str) -> Result<Encoding, UnknownName> {
-        match name.trim().to_ascii_lowercase().replace('_', "-").as_str() {
-            "utf-8" | "utf8" => Ok(Encoding::Utf8),
-            "windows-1252" | "cp1252" | "cp-1252" | "1252" | "ansi" | "latin1" | "latin-1"
-            | "iso-8859-1" | "iso8859-1" => Ok(Encoding::Windows1252),
-            "utf-16" | "utf16" | "utf-16le" | "utf16le" | "utf-16-le" => Ok(Encoding::Utf16Le),
-            "utf-16be" | "utf16be" | "utf-16-be" => Ok(Encoding::Utf16Be),
-            _ => Err(UnknownName { found: name.to_string(), known: Encoding::NAMES }),
-        }
+        let known = "utf-8, windows-1252, utf-16le or utf-16be";
+        let found = encoding_rs::Encoding::for_label_no_replacement(name.as_bytes());
+        found.map(Encoding).ok_or_else(|| UnknownName { found: name.to_string(), known })
     }
 }
 
 impl fmt::Display for Encoding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Encoding::Utf8 => "utf-8",
-            Encoding::Windows1252 => "windows-1252",
-            Encoding::Utf16Le => "utf-16le",
-            Encoding::Utf16Be => "utf-16be",
-        })
+        f.write_str(&self.0.name().to_ascii_lowercase())
     }
 }
 
@@ -146,12 +123,12 @@ mod tests {
 
     #[test]
     fn encodings_are_known_by_their_usual_names() {
-        let all = [Encoding::Utf8, Encoding::Windows1252, Encoding::Utf16Le, Encoding::Utf16Be];
-        for encoding in all {
-            assert_eq!(encoding.to_string().parse(), Ok(encoding));
+        let shown = |name: &str| name.parse::<Encoding>().expect(name).to_string();
+        for name in ["utf-8", "windows-1252", "utf-16le", "utf-16be"] {
+            assert_eq!(shown(name), name);
         }
         for name in ["cp1252", "Latin1", "ISO-8859-1", " WINDOWS-1252 "] {
-            assert_eq!(name.parse(), Ok(Encoding::Windows1252), "{name}");
+            assert_eq!(shown(name), "windows-1252");
         }
         let error = "ebcdic".parse::<Encoding>().expect_err("no such encoding").to_string();
         assert_eq!(

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::foreign::NAME_ENCODING;
 use crate::options::{Encoding, Layout, Options};
 
 /// The format of an input.
@@ -77,8 +78,8 @@ impl BadRecord {
 pub(crate) struct Limits {
     pub(crate) options: Options,
     pub(crate) layout: Layout,
-    /// The input's original encoding.
-    pub(crate) encoding: Encoding,
+    /// The input's original encoding, if a byte order mark or the options state it.
+    pub(crate) encoding: Option<Encoding>,
 }
 
 impl Limits {
@@ -95,18 +96,14 @@ impl Limits {
 
     fn bad_utf8(&self, bytes: &[u8], at: usize, unit: &str) -> BadRecord {
         let place = at + 1;
-        let detail = match self.encoding {
-            Encoding::Utf8 => format!(
-                "byte 0x{:02X} at byte {place} of the {unit} is not UTF-8; if the file is \
-                 Windows-1252, specify the encoding",
+        let detail = match self.encoding.filter(|stated| stated.0 != encoding_rs::UTF_8) {
+            None => format!(
+                "byte 0x{:02X} at byte {place} of the {unit} is not UTF-8; {NAME_ENCODING}",
                 bytes[at]
             ),
-            encoding @ (Encoding::Windows1252 | Encoding::Utf16Le | Encoding::Utf16Be) => {
-                format!(
-                    "the {unit} has an incomplete character at byte {place} and is not valid \
-                     {encoding}"
-                )
-            }
+            Some(encoding) => format!(
+                "the {unit} has an incomplete character at byte {place} and is not valid {encoding}"
+            ),
         };
         BadRecord { code: "bad_utf8", detail }
     }

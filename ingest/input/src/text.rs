@@ -1,7 +1,7 @@
-//! Detects the encoding of decompressed input and transcodes it to UTF-8.
+//! Transcodes decompressed input to UTF-8.
 
 use bytes::{Buf, Bytes};
-use encoding_rs::{Decoder, DecoderResult, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Decoder, DecoderResult, UTF_8};
 
 use crate::chunks::{Chunks, Pull};
 use crate::decompress::Decompressor;
@@ -15,18 +15,15 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Replaces a malformed character. It is invalid UTF-8, so only the affected record is rejected.
 const BROKEN: u8 = 0xFF;
 
-const MARKS: [(&[u8], Encoding); 3] = [
-    (&[0xEF, 0xBB, 0xBF], Encoding::Utf8),
-    (&[0xFF, 0xFE], Encoding::Utf16Le),
-    (&[0xFE, 0xFF], Encoding::Utf16Be),
-];
+/// The length of the longest byte order mark.
+const MARK_BYTES_MAX: usize = 3;
 
 /// Converts raw input into UTF-8 text.
 pub(crate) struct Text {
     unpacker: Decompressor,
     /// Decompressed bytes that have not been decoded yet.
     chunks: Chunks,
-    /// The encoding, once it has been detected.
+    /// The encoding that a byte order mark or the caller has stated.
     encoding: Option<Encoding>,
     decoder: Option<Decoder>,
 }
@@ -49,33 +46,39 @@ impl Text {
         self.unpacker.decoder_bytes_max()
     }
 
-    /// Determines the encoding from the byte order mark, `given` or the first characters, in that
-    /// order. Returns `None` if more input is needed. Must be called before [`Text::pull`].
-    pub(crate) fn encoding(
-        &mut self,
-        given: Option<Encoding>,
-    ) -> Result<Option<Encoding>, ShapeError> {
-        while self.encoding.is_none() {
-            let is_known = foreign::recognise(&self.chunks).transpose()?.is_some();
-            let found = recognise(&self.chunks, given).filter(|_| is_known);
-            if let Some((encoding, mark_bytes)) = found {
-                std::io::BufRead::consume(&mut self.chunks, mark_bytes);
-                self.encoding = Some(encoding);
-                self.decoder = match encoding {
-                    Encoding::Utf8 => None,
-                    Encoding::Windows1252 => Some(WINDOWS_1252.new_decoder_without_bom_handling()),
-                    Encoding::Utf16Le => Some(UTF_16LE.new_decoder_without_bom_handling()),
-                    Encoding::Utf16Be => Some(UTF_16BE.new_decoder_without_bom_handling()),
-                };
-            } else {
-                match self.unpacker.pull()? {
-                    Pull::Chunk(chunk) => self.chunks.push(chunk),
-                    Pull::Pending => return Ok(None),
-                    Pull::End => self.chunks.end(),
-                }
+    pub(crate) fn encoding(&self) -> Option<Encoding> {
+        self.encoding
+    }
+
+    /// Takes the encoding from the byte order mark, or else from `given`. Returns `false` if more
+    /// input is needed. It must have returned `true` once before [`Text::pull`] is called.
+    pub(crate) fn start(&mut self, given: Option<Encoding>) -> Result<bool, ShapeError> {
+        let head = loop {
+            let is_text = foreign::recognise(&self.chunks).transpose()?.is_some();
+            let head = self.chunks.peek(MARK_BYTES_MAX);
+            if is_text && (head.len() == MARK_BYTES_MAX || self.chunks.is_ended()) {
+                break head;
             }
+            match self.unpacker.pull()? {
+                Pull::Chunk(chunk) => self.chunks.push(chunk),
+                Pull::Pending => return Ok(false),
+                Pull::End => self.chunks.end(),
+            }
+        };
+        self.encoding = given;
+        if let Some((marked, mark_bytes)) = encoding_rs::Encoding::for_bom(&head) {
+            std::io::BufRead::consume(&mut self.chunks, mark_bytes);
+            self.encoding = Some(Encoding(marked));
         }
-        Ok(self.encoding)
+        let encoding = self.encoding.map_or(UTF_8, |stated| stated.0);
+        // Otherwise every line of such a file would be rejected, without a word about the cause.
+        if encoding.is_ascii_compatible() && matches!(head[..], [0, 1..=255, ..] | [1..=255, 0, ..])
+        {
+            return Err(foreign::UNMARKED_UTF_16);
+        }
+        // UTF-8 passes without a copy, and is validated record by record.
+        self.decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+        Ok(true)
     }
 
     /// Returns the next chunk of text. A character may be split across chunks.
@@ -104,26 +107,6 @@ impl Text {
             }
         }
     }
-}
-
-/// Returns the encoding and the length of its byte order mark, or `None` if more input is needed.
-fn recognise(chunks: &Chunks, given: Option<Encoding>) -> Option<(Encoding, usize)> {
-    for (mark, encoding) in MARKS {
-        if chunks.starts_with(mark)? {
-            return Some((encoding, mark.len()));
-        }
-    }
-    if let Some(encoding) = given {
-        return Some((encoding, 0));
-    }
-    let head = chunks.peek(4);
-    let encoding = match head[..] {
-        [0, high, 0, next] if high != 0 && next != 0 => Encoding::Utf16Be,
-        [low, 0, next, 0] if low != 0 && next != 0 => Encoding::Utf16Le,
-        [_, 0] | [0, _] | [_, 0, _] | [0, _, _] | [_] | [] if !chunks.is_ended() => return None,
-        _ => Encoding::Utf8,
-    };
-    Some((encoding, 0))
 }
 
 fn decode(decoder: &mut Decoder, mut piece: &[u8], is_last: bool) -> Bytes {
@@ -165,7 +148,8 @@ mod tests {
     use super::*;
     use crate::decompress::WINDOW_LOG;
 
-    fn read(bytes: &[u8], chunk_bytes: usize, given: Option<Encoding>) -> (Encoding, Vec<u8>) {
+    fn read(bytes: &[u8], chunk_bytes: usize, given: Option<&str>) -> Vec<u8> {
+        let given = given.map(|name| name.parse().unwrap());
         let mut text = Text::new(WINDOW_LOG, u64::MAX);
         let mut chunks = bytes.chunks(chunk_bytes);
         let mut found = Vec::new();
@@ -173,17 +157,14 @@ mod tests {
             Some(chunk) => text.push(Bytes::copy_from_slice(chunk)),
             None => text.end(),
         };
-        let encoding = loop {
-            match text.encoding(given).unwrap() {
-                Some(encoding) => break encoding,
-                None => more(&mut text),
-            }
-        };
+        while !text.start(given).unwrap() {
+            more(&mut text);
+        }
         loop {
             match text.pull().unwrap() {
                 Pull::Chunk(chunk) => found.extend_from_slice(&chunk),
                 Pull::Pending => more(&mut text),
-                Pull::End => return (encoding, found),
+                Pull::End => return found,
             }
         }
     }
@@ -197,35 +178,32 @@ mod tests {
         let text = "{\"City\":\"Québec 🏠\"}";
         let marked = format!("\u{feff}{text}");
         let cases = [
-            (text.as_bytes().to_vec(), Encoding::Utf8),
-            (marked.as_bytes().to_vec(), Encoding::Utf8),
-            (utf16(text, u16::to_le_bytes), Encoding::Utf16Le),
-            (utf16(text, u16::to_be_bytes), Encoding::Utf16Be),
-            (utf16(&marked, u16::to_le_bytes), Encoding::Utf16Le),
-            (utf16(&marked, u16::to_be_bytes), Encoding::Utf16Be),
+            (text.as_bytes().to_vec(), None),
+            (marked.as_bytes().to_vec(), None),
+            (utf16(text, u16::to_le_bytes), Some("utf-16le")),
+            (utf16(text, u16::to_be_bytes), Some("utf-16be")),
+            (utf16(&marked, u16::to_le_bytes), None),
+            (utf16(&marked, u16::to_be_bytes), None),
         ];
-        for (bytes, encoding) in cases {
+        for (bytes, given) in cases {
             for chunk_bytes in 1..=bytes.len() {
-                let (found, read) = read(&bytes, chunk_bytes, None);
-                assert_eq!((found, &*String::from_utf8(read).unwrap()), (encoding, text));
+                assert_eq!(read(&bytes, chunk_bytes, given), text.as_bytes());
             }
         }
     }
 
     #[test]
     fn the_encoding_option_applies_only_without_a_byte_order_mark() {
-        let given = Some(Encoding::Windows1252);
-        let (_, found) = read(b"Sub-Zero\xAE \x80 5", 3, given);
-        assert_eq!(found, "Sub-Zero® € 5".as_bytes());
-        let (encoding, found) = read("\u{feff}é".as_bytes(), 1, given);
-        assert_eq!((encoding, found), (Encoding::Utf8, "é".as_bytes().to_vec()));
+        let given = Some("windows-1252");
+        assert_eq!(read(b"Sub-Zero\xAE \x80 5", 3, given), "Sub-Zero® € 5".as_bytes());
+        assert_eq!(read("\u{feff}é".as_bytes(), 1, given), "é".as_bytes());
     }
 
     #[test]
     fn an_incomplete_character_becomes_invalid_utf_8() {
         let broken = [0x61, 0, 0x3D, 0xD8, 0x62, 0, 0x63];
         for chunk_bytes in 1..=broken.len() {
-            let (_, found) = read(&broken, chunk_bytes, Some(Encoding::Utf16Le));
+            let found = read(&broken, chunk_bytes, Some("utf-16le"));
             assert_eq!(found, b"a\xFFb\xFF");
         }
     }
@@ -233,7 +211,7 @@ mod tests {
     #[test]
     fn short_texts_are_read() {
         for text in ["", "1", "ab", "abc"] {
-            assert_eq!(read(text.as_bytes(), 1, None), (Encoding::Utf8, text.into()));
+            assert_eq!(read(text.as_bytes(), 1, None), text.as_bytes());
         }
     }
 }

@@ -191,7 +191,8 @@ fn limits(flag: &[Limit], preset: Option<&[&str]>) -> Option<Vec<Limit>> {
 /// Returns a mapping without its comments, layout and order.
 fn canonical(mapping: &[u8]) -> String {
     let parse = || {
-        let text = std::str::from_utf8(mapping).ok()?.trim_start_matches('\u{feff}');
+        // The TOML parser skips a byte order mark.
+        let text = std::str::from_utf8(mapping).ok()?;
         let mut value = serde_json::to_value(text.parse::<toml::Table>().ok()?).ok()?;
         value.sort_all_objects();
         Some(value.to_string())

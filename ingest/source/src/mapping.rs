@@ -103,7 +103,10 @@ impl SourceMapping {
             let mut bytes = Vec::new();
             std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
             ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is larger than 1 MiB");
-            SourceMapping::parse(&decode(bytes).context("save it as UTF-8")?)
+            // A byte order mark selects UTF-16, which a redirection in Windows PowerShell writes.
+            let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+            ensure!(!is_malformed, "save it as UTF-8");
+            SourceMapping::parse(&text)
         };
         read().with_context(|| format!("cannot use the mapping {}", path.display()))
     }
@@ -263,17 +266,6 @@ fn pointers(location: Option<Location>) -> Result<Vec<Pointer>> {
 
 fn is_feature_part(path: &[String]) -> bool {
     path.first().is_some_and(|name| is_any(name, "properties|geometry"))
-}
-
-/// Decodes UTF-8, or the UTF-16 that a redirection in Windows PowerShell writes.
-fn decode(bytes: Vec<u8>) -> Option<String> {
-    match bytes.strip_prefix(b"\xff\xfe") {
-        Some(wide) => {
-            let units = wide.as_chunks().0.iter().copied().map(u16::from_le_bytes);
-            char::decode_utf16(units).collect::<Result<_, _>>().ok()
-        }
-        None => String::from_utf8(bytes).ok(),
-    }
 }
 
 fn field(name: &str) -> Result<Field> {

@@ -38,7 +38,7 @@ mod zone;
 pub use envelope::Notification;
 pub use error::ListingError;
 pub use extract::{FieldMap, FieldMapError};
-pub use message::{Listing, Parsed, Parser};
+pub use message::{Listing, Parsed, Parser, without_mark};
 pub use minify::{JsonError, JsonProblem, minify};
 pub use platbook_protocol::LISTING_BYTES_MAX;
 pub use platbook_protocol::summary::Summary;

@@ -423,8 +423,11 @@ impl Parser {
 }
 
 /// Strips the UTF-8 byte order mark, which Windows tools add and JSON does not allow.
-fn without_mark(raw: &[u8]) -> &[u8] {
-    raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw)
+pub fn without_mark(raw: &[u8]) -> &[u8] {
+    match encoding_rs::Encoding::for_bom(raw) {
+        Some((encoding, mark_bytes)) if encoding == encoding_rs::UTF_8 => &raw[mark_bytes..],
+        Some(_) | None => raw,
+    }
 }
 
 /// Detects base64-encoded JSON by prefixes that cannot start valid JSON.

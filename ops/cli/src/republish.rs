@@ -63,9 +63,9 @@ pub(crate) async fn run(args: RepublishArgs) -> anyhow::Result<()> {
     } else if args.ids == ["-"] {
         for line in std::io::BufReader::new(std::io::stdin()).lines() {
             let line = line.context("cannot read standard input")?;
-            let id = line.trim_start_matches('\u{feff}');
+            let (id, _) = encoding_rs::UTF_8.decode_with_bom_removal(line.as_bytes());
             if !id.is_empty() {
-                republisher.push(id.to_string()).await?;
+                republisher.push(id.into_owned()).await?;
             }
         }
     } else {

@@ -129,7 +129,7 @@ fn read_outlines(path: &Path) -> anyhow::Result<File> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(OUTLINES_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= OUTLINES_BYTES_MAX, "the file exceeds 16 MiB: simplify it");
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    let text = platbook_parser::without_mark(&bytes);
     let expected = "expected uncompressed GeoJSON or TopoJSON in UTF-8";
     let document: Value = serde_json::from_slice(text).context(expected)?;
     let coordinate = first_coordinate(&document).context(expected)?;

@@ -8,10 +8,15 @@
 mod cells;
 mod elements;
 
+use std::borrow::Cow;
+
+use encoding_rs::UTF_8;
+
 use self::elements::{Element, Elements, attribute};
 use crate::error::ShapeError;
+use crate::foreign::HEADER_NOT_UTF_8;
 use crate::json::{PAGES_MAX, Page};
-use crate::options::{Decimal, IdColumn};
+use crate::options::{Decimal, Encoding, IdColumn};
 use crate::record::{BadRecord, Limits, Record};
 use crate::table::{self, Header, Table};
 
@@ -21,6 +26,11 @@ const PROLOG_BYTES_MAX: usize = 4 << 10;
 const SUCCESS: &str = "0";
 const NO_RECORDS: &str = "20201";
 const MORE_RECORDS: &str = "20208";
+const MISLABELLED: &str = "correct the declaration, or pass --encoding, such as utf-8";
+const MISLABELLED_HEADER: ShapeError = ShapeError::Foreign {
+    what: "a RETS response whose COLUMNS are not in the declared encoding",
+    remedy: MISLABELLED,
+};
 
 /// Returns whether text starts a RETS response, or `None` if more input is needed.
 pub(crate) fn begins(text: &[u8], is_whole: bool) -> Option<bool> {
@@ -42,8 +52,8 @@ pub(crate) struct Rets {
     limits: Limits,
     elements: Elements,
     delimiter: char,
-    /// Whether the XML declaration names an encoding that Windows-1252 includes.
-    is_latin: bool,
+    /// The encoding of the XML declaration, unless it is UTF-8 or another one has been stated.
+    declared: Option<Encoding>,
     rows: Option<Rows>,
     /// Whether `</RETS>` is still to come.
     is_open: bool,
@@ -68,7 +78,7 @@ impl Rets {
             elements: Elements::new(limits.options.record_bytes_max, line),
             limits,
             delimiter: '\t',
-            is_latin: false,
+            declared: None,
             rows: None,
             is_open: false,
             pages: Vec::new(),
@@ -126,8 +136,11 @@ impl Rets {
         let name = tag.trim_end_matches('/').split_whitespace().next().unwrap_or_default();
         match name {
             "?xml" => {
-                let encoding = attribute(tag, "encoding").and_then(|name| name.parse().ok());
-                self.is_latin = encoding == Some(crate::Encoding::Windows1252);
+                let declared = attribute(tag, "encoding").and_then(|name| name.parse().ok());
+                // A declaration that can be read as ASCII is not in UTF-16, whatever it says.
+                self.declared = declared.filter(|Encoding(declared)| {
+                    self.limits.encoding.is_none() && declared.output_encoding() != UTF_8
+                });
             }
             "RETS" => {
                 let was_open = std::mem::replace(&mut self.is_open, !tag.ends_with('/'));
@@ -175,18 +188,16 @@ impl Rets {
     }
 
     fn cells(&self, text: &[u8]) -> Result<Vec<String>, BadRecord> {
-        if self.is_latin && std::str::from_utf8(text).is_err() {
-            let (text, _) = encoding_rs::WINDOWS_1252.decode_without_bom_handling(text);
-            return Ok(cells::split(&text, self.delimiter));
+        if let Some(declared) = self.declared {
+            return Ok(cells::split(&decode(text, declared)?, self.delimiter));
         }
         let text = self.limits.check(text.to_vec().into(), "row")?;
         Ok(cells::split(&String::from_utf8_lossy(&text), self.delimiter))
     }
 
     fn columns(&mut self, text: &[u8]) -> Result<(), ShapeError> {
-        let remedy = "if the file is Windows-1252, specify the encoding";
-        let names = self.cells(text);
-        let mut names = names.map_err(|_| foreign("a table whose header is not UTF-8", remedy))?;
+        let error = if self.declared.is_some() { MISLABELLED_HEADER } else { HEADER_NOT_UTF_8 };
+        let mut names = self.cells(text).map_err(|_| error)?;
         let has_leading_delimiter = names.first().is_some_and(|name| name.trim().is_empty());
         names.drain(..usize::from(has_leading_delimiter));
         names.pop_if(|name| name.trim().is_empty());
@@ -240,6 +251,17 @@ impl Rows {
         }
         Ok(cells::to_csv(&cells))
     }
+}
+
+/// Decodes a row in the encoding that its response declares.
+fn decode(text: &[u8], declared: Encoding) -> Result<Cow<'_, str>, BadRecord> {
+    // Any bytes are valid Windows-1252, so a mislabelled `é` would be stored as `Ã©`.
+    let is_utf_8 = !text.is_ascii() && std::str::from_utf8(text).is_ok();
+    let decoded = declared.0.decode_without_bom_handling_and_without_replacement(text);
+    decoded.filter(|_| !is_utf_8).ok_or_else(|| {
+        let detail = format!("the row is not in the declared encoding, {declared}; {MISLABELLED}");
+        BadRecord { code: "bad_utf8", detail }
+    })
 }
 
 fn foreign(what: &'static str, remedy: &'static str) -> ShapeError {

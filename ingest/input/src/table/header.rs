@@ -168,6 +168,7 @@ fn open_keyed(text: &[u8], is_whole: bool, id_name: &str) -> Result<Opening, Sha
     };
     let mut separators = SEPARATORS.to_vec();
     let mut at = 0;
+    let mut has_undecoded_header = false;
     for _ in 0..HEAD_LINES_MAX {
         let end = match memchr::memchr(b'\n', &text[at..]) {
             Some(end) => at + end + 1,
@@ -193,7 +194,12 @@ fn open_keyed(text: &[u8], is_whole: bool, id_name: &str) -> Result<Opening, Sha
                 Step::More => return Ok(Opening::Unknown),
                 Step::Broken(_) => continue,
             };
-            let Ok(row) = std::str::from_utf8(&text[at..end]) else { continue };
+            let Ok(row) = std::str::from_utf8(&text[at..end]) else {
+                let row = String::from_utf8_lossy(&text[at..end]);
+                let header = Header::parse(row.trim_end(), separator, id_name);
+                has_undecoded_header |= !matches!(header, Ok(None));
+                continue;
+            };
             let row = row.strip_suffix('\n').unwrap_or(row);
             if let Some(header) = Header::parse(row, separator, id_name)? {
                 return Ok(Opening::Table(header, end));
@@ -204,7 +210,8 @@ fn open_keyed(text: &[u8], is_whole: bool, id_name: &str) -> Result<Opening, Sha
             break;
         }
     }
-    Err(foreign::name(text).unwrap_or_else(|| no_header(text, &separators, id_name)))
+    let undecoded = has_undecoded_header.then_some(foreign::HEADER_NOT_UTF_8);
+    Err(foreign::name(text).or(undecoded).unwrap_or_else(|| no_header(text, &separators, id_name)))
 }
 
 /// Whether this is an object, or a list of them.

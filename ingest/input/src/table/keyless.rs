@@ -29,8 +29,7 @@ pub(super) fn open(text: &[u8], is_whole: bool) -> Result<Option<Opening>, Shape
     }
     if best.iter().flat_map(|(header, _)| &header.columns).any(|one| one.name.contains('\u{fffd}'))
     {
-        let remedy = "if the file is Windows-1252, specify the encoding";
-        return Err(ShapeError::Foreign { what: "a table whose header is not UTF-8", remedy });
+        return Err(foreign::HEADER_NOT_UTF_8);
     }
     Ok(best.map(|(header, end)| Opening::Table(header, end)))
 }

@@ -20,7 +20,7 @@ use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 
 use self::sheet::Rows;
 use crate::error::{ReadError, ShapeError};
-use crate::options::{Decimal, Encoding, IdColumn, Layout, Options};
+use crate::options::{Decimal, IdColumn, Layout, Options};
 use crate::record::{Limits, Record};
 use crate::table::{self, Header, Table};
 
@@ -97,7 +97,7 @@ fn send_records(
     for _ in 0..head_rows {
         rows.try_next()?;
     }
-    let limits = Limits { options: options.clone(), layout, encoding: Encoding::Utf8 };
+    let limits = Limits { options: options.clone(), layout, encoding: None };
     let mut table = Table::new(limits, header, 1, false);
     while let Some((line, row)) = rows.try_next()? {
         let record = match row {

@@ -1,6 +1,6 @@
 use std::io::Write;
 
-use platbook_input::{Encoding, Options, Reader};
+use platbook_input::{Options, Reader};
 
 use super::{read, read_with, texts};
 
@@ -27,7 +27,8 @@ fn compressed_and_utf_16_lines_are_decoded() {
     gzip.write_all(TWO.as_bytes()).unwrap();
     assert_eq!(read(gzip.finish().unwrap()), read(TWO));
     assert_eq!(read(zstd::encode_all(TWO.as_bytes(), 1).unwrap()), read(TWO));
-    let utf16: Vec<u8> = TWO.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> =
+        format!("\u{feff}{TWO}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(read(zstd::encode_all(&utf16[..], 1).unwrap()), read(TWO));
 }
 
@@ -35,11 +36,11 @@ fn compressed_and_utf_16_lines_are_decoded() {
 fn a_line_with_invalid_utf_8_does_not_affect_others() {
     let input = b"{\"ListingKey\":\"a\"}\n{\"x\":\"Sub-Zero\xAE\"}\n{\"ListingKey\":\"b\"}\n";
     let found = read_with(input, &Options::default());
-    let bad = "bad_utf8: byte 0xAE at byte 15 of the line is not UTF-8; if the file is \
-         Windows-1252, specify the encoding";
+    let bad = "bad_utf8: byte 0xAE at byte 15 of the line is not UTF-8; save the file as \
+         UTF-8, or pass --encoding, such as windows-1252";
     assert_eq!(found.records[1], (2, Err(bad.to_string())));
     assert_eq!(found.records.len(), 3);
-    let options = Options { encoding: Some(Encoding::Windows1252), ..Options::default() };
+    let options = Options { encoding: "windows-1252".parse().ok(), ..Options::default() };
     let found = read_with(input, &options);
     assert_eq!(found.records[1], (2, Ok("{\"x\":\"Sub-Zero®\"}".to_string())));
 }

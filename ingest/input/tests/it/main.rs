@@ -1,5 +1,6 @@
 //! Tests of every input format. Each input is parsed both whole and in chunks of several sizes.
 
+mod encodings;
 mod exports;
 mod foreign;
 mod geojson;

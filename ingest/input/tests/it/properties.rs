@@ -73,7 +73,8 @@ fn texts() -> impl Strategy<Value = String> {
 }
 
 fn options() -> impl Strategy<Value = Options> {
-    let encodings = [None, None, Some(Encoding::Windows1252), Some(Encoding::Utf16Le)];
+    let encodings = [None, None, Some("windows-1252"), Some("utf-16le")];
+    let encodings = encodings.map(|name| name.map(|name| name.parse::<Encoding>().unwrap()));
     let decimals = [None, Some(Decimal::Comma)];
     let limits = [5, 30, 100, 1000];
     let all = (

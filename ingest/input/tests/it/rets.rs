@@ -89,12 +89,36 @@ fn failed_truncated_and_foreign_responses_are_named() {
     assert_eq!(outcome("<RETS ReplyCode=\"20201\" ReplyText=\"No Records Found\" />"), "");
 }
 
+/// Returns a response that declares an encoding, with one row.
+fn declaring(encoding: &str, remarks: &[u8]) -> Vec<u8> {
+    let head = HEAD.replace("?>", &format!(" encoding='{encoding}'?>"));
+    [head.as_bytes(), b"<DATA>\ta\t1\t", remarks, b"\t</DATA></RETS>"].concat()
+}
+
 #[test]
 fn the_declared_encoding_is_used() {
-    let response =
-        |head: &str| [head.as_bytes(), b"<DATA>\ta\t1\tCaf\xE9\t</DATA></RETS>"].concat();
-    assert!(outcome(response(&HEAD.replace("?>", " encoding='ISO-8859-1'?>"))).contains("Café"));
-    assert!(outcome(response(HEAD)).starts_with("bad_utf8"));
+    assert!(outcome(declaring("ISO-8859-1", b"Caf\xE9")).contains("Café"));
+    for encoding in ["UTF-8", "utf-16", "unknown"] {
+        assert!(outcome(declaring(encoding, "Café".as_bytes())).contains("Café"), "{encoding}");
+    }
+}
+
+#[test]
+fn a_mislabelled_response_is_rejected_until_its_encoding_is_stated() {
+    for (response, actual) in [
+        (declaring("ISO-8859-1", "Café".as_bytes()), "utf-8"),
+        (declaring("UTF-8", b"Caf\xE9"), "windows-1252"),
+    ] {
+        let problem = outcome(&response);
+        assert!(problem.starts_with("bad_utf8"), "{problem}");
+        assert!(problem.ends_with(&format!("pass --encoding, such as {actual}")), "{problem}");
+        let options = Options { encoding: actual.parse().ok(), ..Options::default() };
+        let found = read_with(&response, &options);
+        assert!(found.records[0].1.as_ref().unwrap().contains("Café"), "{actual}");
+    }
+    // An editor that converts a file adds the mark, but leaves the declaration.
+    let converted = [b"\xEF\xBB\xBF".to_vec(), declaring("ISO-8859-1", "Café".as_bytes())];
+    assert!(outcome(converted.concat()).contains("Café"));
 }
 
 #[test]

@@ -108,7 +108,8 @@ fn read(value: Option<&Secret>, file: Option<&PathBuf>, flag: &str) -> Result<Op
     let text = file.map(std::fs::read_to_string).transpose();
     let text = text.with_context(|| format!("cannot read {flag}-file"))?;
     let Some(text) = text.or(value.map(|secret| secret.0.clone())) else { return Ok(None) };
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let (text, _) = encoding_rs::UTF_8.decode_with_bom_removal(text.as_bytes());
+    let text = text.trim();
     ensure!(!text.is_empty() && !text.contains(char::is_control), "{flag} must be one line");
     Ok(Some(text.strip_prefix("Bearer ").unwrap_or(text).to_string()))
 }

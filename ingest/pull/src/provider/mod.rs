@@ -394,9 +394,9 @@ fn describe(body: &[u8]) -> &'static str {
 
 /// Decodes a body. One bad byte must not hold up every later listing.
 fn decode(body: &[u8]) -> std::borrow::Cow<'_, str> {
-    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    std::str::from_utf8(body).map(Into::into).unwrap_or_else(|_| {
+    let (text, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(body);
+    if is_malformed {
         tracing::warn!("a response is not valid UTF-8; the invalid bytes become U+FFFD");
-        String::from_utf8_lossy(body)
-    })
+    }
+    text
 }

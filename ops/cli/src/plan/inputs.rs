@@ -276,9 +276,9 @@ impl Costs {
         if let Some(file) = file {
             let bytes = std::fs::read(file);
             let bytes = bytes.with_context(|| format!("cannot read {}", file.display()))?;
-            let text = String::from_utf8(bytes).ok();
-            let text = text.context("--costs is not UTF-8; save the file in that encoding")?;
-            let own = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+            let (text, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(&bytes);
+            ensure!(!is_malformed, "--costs is not UTF-8; save the file in that encoding");
+            let own = serde_json::from_str(&text);
             values.append(&mut own.context(
                 "--costs must be a JSON object of numbers, as `scale.py fit` prints for a run",
             )?);

@@ -8,7 +8,7 @@ use http::Uri;
 use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::strategy::terms::Terms;
-use platbook_parser::{Parsed, minify};
+use platbook_parser::{Parsed, minify, without_mark};
 use platbook_protocol::problem::Code;
 use platbook_valuation::MarketId;
 
@@ -86,7 +86,7 @@ pub(super) async fn posted(
     let request = accept(&app, &reader, &uri).await?;
     let invalid =
         |detail: String| ApiError::new(Code::BadJson, format!("invalid listing: {detail}"));
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+    let body = without_mark(&body);
     // The ID is optional. It keeps a stored version of the listing out of the comparables.
     let (id, body) = match platbook_listing::parser().message(body) {
         Ok(Parsed::Upsert(upsert)) => (Some(upsert.id.to_string()), upsert.body.into_owned()),

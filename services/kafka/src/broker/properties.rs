@@ -97,7 +97,8 @@ fn mechanism(values: &BTreeMap<String, String>) -> Option<String> {
 
 /// Parses a properties file. The error is the number of the malformed line.
 fn parse(text: &str) -> Result<BTreeMap<String, String>, usize> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let (text, _) = encoding_rs::UTF_8.decode_with_bom_removal(text.as_bytes());
+    let lines = text.lines().map(str::trim).zip(1..);
     let property = |(text, line): (&str, usize)| {
         let (name, value) = text.split_once('=').ok_or(line)?;
         let name = name.trim();
