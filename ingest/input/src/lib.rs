@@ -44,5 +44,5 @@ pub use error::{ReadError, ShapeError};
 pub use input::Input;
 pub use options::{Decimal, Encoding, IdColumn, Layout, Options};
 pub use reader::Reader;
-pub use record::{BadRecord, Record, Shape};
+pub use record::{BadRecord, Record, RecordCode, Shape};
 pub use table::{check_id, number_in};

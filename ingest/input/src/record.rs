@@ -52,24 +52,58 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 pub struct BadRecord {
-    /// A stable problem code: `bad_utf8`, `bad_json`, `listing_too_large` or `bad_field`.
-    pub code: &'static str,
+    /// The kind of problem.
+    pub code: RecordCode,
     /// A description of the problem, including the value and a remedy.
     pub detail: String,
 }
 
+/// The kind of a [`BadRecord`]. Only a mapping reports the last three.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordCode {
+    /// The record is not valid in its encoding.
+    BadUtf8,
+    /// The record is not valid JSON.
+    BadJson,
+    /// The record exceeds the size limit.
+    TooLarge,
+    /// A field or a row is malformed.
+    BadField,
+    /// An event has an unknown operation.
+    UnknownOp,
+    /// The record contains no listing, or only its key.
+    NoListing,
+    /// The record contains only a part of its listing.
+    PartialRecord,
+}
+
+impl RecordCode {
+    /// Returns the stable code that rejections and the quarantine show.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            RecordCode::BadUtf8 => "bad_utf8",
+            RecordCode::BadJson => "bad_json",
+            RecordCode::TooLarge => "listing_too_large",
+            RecordCode::BadField => "bad_field",
+            RecordCode::UnknownOp => "unknown_op",
+            RecordCode::NoListing => "no_listing",
+            RecordCode::PartialRecord => "partial_record",
+        }
+    }
+}
+
 impl BadRecord {
     pub(crate) fn json(detail: impl Into<String>) -> BadRecord {
-        BadRecord { code: "bad_json", detail: detail.into() }
+        BadRecord { code: RecordCode::BadJson, detail: detail.into() }
     }
 
     pub(crate) fn field(detail: impl Into<String>) -> BadRecord {
-        BadRecord { code: "bad_field", detail: detail.into() }
+        BadRecord { code: RecordCode::BadField, detail: detail.into() }
     }
 
     pub(crate) fn too_large(limit: usize) -> BadRecord {
         let detail = format!("the record exceeds the limit of {limit} bytes");
-        BadRecord { code: "listing_too_large", detail }
+        BadRecord { code: RecordCode::TooLarge, detail }
     }
 }
 
@@ -105,6 +139,6 @@ impl Limits {
                 "the {unit} has an incomplete character at byte {place} and is not valid {encoding}"
             ),
         };
-        BadRecord { code: "bad_utf8", detail }
+        BadRecord { code: RecordCode::BadUtf8, detail }
     }
 }

@@ -205,7 +205,8 @@ impl Mapper {
         let mut meanings = Vec::with_capacity(bodies.len());
         for _ in &bodies {
             let record = records.try_next()?.context("the page has lost a record")?;
-            meanings.push(self.meaning(record.content.map_err(|bad| (bad.code, bad.detail))));
+            meanings
+                .push(self.meaning(record.content.map_err(|bad| (bad.code.as_str(), bad.detail))));
         }
         if is_first {
             records.take_notes().iter().for_each(|note| tracing::warn!("{note}"));
@@ -218,7 +219,8 @@ impl Mapper {
     fn read_without_listings(&self, bodies: Vec<Bytes>) -> Option<Vec<Meaning>> {
         let mapping = self.mapping.as_ref()?;
         let outputs = bodies.into_iter().map(|body| mapping.apply(body));
-        let meanings = outputs.map(|json| self.meaning(json.map_err(|bad| (bad.code, bad.detail))));
+        let meanings =
+            outputs.map(|json| self.meaning(json.map_err(|bad| (bad.code.as_str(), bad.detail))));
         meanings.map(|one| (!matches!(one, Meaning::Upsert(..))).then_some(one)).collect()
     }
 

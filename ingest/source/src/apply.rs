@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use platbook_input::BadRecord;
+use platbook_input::{BadRecord, RecordCode};
 use platbook_listing::names::{is_any, same};
 use platbook_listing::{Field, Kind, Record};
 use platbook_parser::operation::{Marker, Operation};
@@ -29,7 +29,7 @@ const NEAREST_ZIP: &str = "PostalCodeEstimatedYN";
 const MASKED: &str = "\"********\"";
 
 pub(crate) fn invalid(detail: String) -> BadRecord {
-    BadRecord { code: "bad_field", detail }
+    BadRecord { code: RecordCode::BadField, detail }
 }
 
 /// Returns the name under which the cluster reads the ID.
@@ -248,7 +248,7 @@ impl SourceMapping {
         }
         if has_bare_key && (is_stated || !wrapper.0.is_empty()) {
             let detail = "the event has only a key; if it is a delete, mark it under `deletes`";
-            return Err(BadRecord { code: "no_listing", detail: detail.to_string() });
+            return Err(BadRecord { code: RecordCode::NoListing, detail: detail.to_string() });
         }
         let is_kept = |member: &(String, &str)| {
             let mut columns = self.flag_columns().filter_map(|column| column.0.first());
@@ -327,7 +327,7 @@ impl SourceMapping {
                 "{name:.60} is Debezium's placeholder for a value that has not changed; set \
                  REPLICA IDENTITY FULL on the source's table"
             );
-            return Err(BadRecord { code: "partial_record", detail });
+            return Err(BadRecord { code: RecordCode::PartialRecord, detail });
         }
         self.check_required(&view, &mapped).map(|()| mapped)
     }

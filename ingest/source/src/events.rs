@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use platbook_input::BadRecord;
+use platbook_input::{BadRecord, RecordCode};
 use platbook_listing::{json, value};
 use platbook_parser::operation::{Marker, Operation};
 use toml::Value;
@@ -80,7 +80,7 @@ pub(crate) enum Request {
 pub(crate) fn unknown_operation(marker: &Marker) -> BadRecord {
     let Marker { pointer, value, .. } = marker;
     let detail = format!("the operation {value:?} in {pointer} is unknown; {}", marker.advice());
-    BadRecord { code: "unknown_op", detail }
+    BadRecord { code: RecordCode::UnknownOp, detail }
 }
 
 impl Events {

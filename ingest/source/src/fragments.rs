@@ -1,6 +1,6 @@
 //! Holds back the records that lack a `required` field, unless they must take effect.
 
-use platbook_input::BadRecord;
+use platbook_input::{BadRecord, RecordCode};
 use platbook_listing::price::has_ended;
 use platbook_listing::{Field, Kind, Visibility};
 
@@ -52,6 +52,6 @@ impl SourceMapping {
              changed fields",
             lacking.join(" or ")
         );
-        Err(BadRecord { code: "partial_record", detail })
+        Err(BadRecord { code: RecordCode::PartialRecord, detail })
     }
 }

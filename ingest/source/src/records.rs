@@ -14,7 +14,6 @@ use bytes::Bytes;
 use platbook_input::{Input, ReadError, Reader, Record, ShapeError};
 use platbook_listing::{Field, Listing};
 use platbook_parser::ListingError;
-use platbook_parser::operation::KNOWN_OPERATION;
 
 use crate::apply::{View, id_name};
 use crate::check::{Check, Claim, Context, Contradiction, Findings, Gate, listing_in};
@@ -302,7 +301,7 @@ impl<R: Read> Records<R> {
                             ListingError::NoId { .. }
                             | ListingError::Json(_)
                             | ListingError::UnknownOp { .. }
-                            | ListingError::BadField { expected: KNOWN_OPERATION, .. },
+                            | ListingError::UnknownMarker { .. },
                         ) => {
                             let root = self.mapping.as_ref().map(|mapping| mapping.root.clone());
                             view(json, &root.unwrap_or_default())

@@ -4,7 +4,7 @@
 //! it is read back from an export. Inside an explicit upsert, no field has such a meaning.
 
 use bytes::Bytes;
-use platbook_input::BadRecord;
+use platbook_input::{BadRecord, RecordCode};
 use platbook_parser::{Listing, Parsed, Parser};
 use serde::de::IgnoredAny;
 
@@ -43,7 +43,7 @@ pub fn is_verbatim(source: &Source) -> bool {
 /// Fails unless the record is one JSON value. Other text could add fields to the message.
 pub fn as_upsert(record: &[u8]) -> Result<Bytes, BadRecord> {
     serde_json::from_slice::<IgnoredAny>(record)
-        .map_err(|error| BadRecord { code: "bad_json", detail: error.to_string() })?;
+        .map_err(|error| BadRecord { code: RecordCode::BadJson, detail: error.to_string() })?;
     Ok([br#"{"op":"upsert","listing":"#, record, b"}"].concat().into())
 }
 
@@ -71,6 +71,6 @@ mod tests {
     #[test]
     fn text_after_the_record_cannot_become_part_of_the_message() {
         let error = as_upsert(br#"{"ListingKey":"a"},"op":"delete","id":"b""#).unwrap_err();
-        assert_eq!(error.code, "bad_json");
+        assert_eq!(error.code, RecordCode::BadJson);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use platbook_client::{ArgumentError, Client, ClientBuilder};
-use platbook_parser::{ListingError, Parser};
+use platbook_parser::Parser;
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use platbook_source::SourceMapping;
 use platbook_watch::{Awaited, Hold, Watch, queue_source};
@@ -24,7 +24,7 @@ use super::history::Tracker;
 use super::horizon::{self, Horizon};
 use super::in_flight::InFlight;
 use super::memory_budget::MemoryBudget;
-use super::message::{self, Content};
+use super::message::{self, Content, Invalid};
 use super::refusals::Buckets;
 use super::retries::{self, Retries};
 use super::stats::Stats;
@@ -85,11 +85,11 @@ impl Shared {
         &self,
         message: &mut Received,
         object: Option<&[u8]>,
-    ) -> Result<Content, ListingError> {
+    ) -> Result<Content, Invalid> {
         let sequence = self.config.sequence_attribute.as_deref();
         match &self.mapping {
             Some(mapping) => mapped::read(&self.parser, mapping, message, object, sequence),
-            None => message::read(&self.parser, message, object, sequence),
+            None => Ok(message::read(&self.parser, message, object, sequence)?),
         }
     }
 }

@@ -1,20 +1,13 @@
 //! Applies the mapping of a source to its queue messages.
 
 use bytes::Bytes;
-use platbook_input::{BadRecord, Shape};
-use platbook_parser::operation::KNOWN_OPERATION;
-use platbook_parser::unavailable::UNCHANGED_VALUE;
+use platbook_input::{BadRecord, RecordCode, Shape};
 use platbook_parser::{ListingError, Parsed, Parser};
 use platbook_protocol::mapped::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_source::SourceMapping;
 
-use super::message::{self, Content};
+use super::message::{self, Content, Invalid};
 use crate::queue::Received;
-
-const REJECTED: &str = "rejected by the mapping";
-const PARTIAL_RECORD: &str = "partial_record";
-const WHOLE_LISTING: &str = "a whole listing";
-const MORE_THAN_A_KEY: &str = "more than a key";
 
 /// Like [`message::read`], but translates the listing or the key in the message first.
 pub(super) fn read(
@@ -23,27 +16,18 @@ pub(super) fn read(
     message: &mut Received,
     object: Option<&[u8]>,
     sequence_attribute: Option<&str>,
-) -> Result<Content, ListingError> {
+) -> Result<Content, Invalid> {
     set_state(message, UNMAPPED_ATTRIBUTE, mapping);
     let outer = object.unwrap_or(message.body.as_bytes());
     let (inner, notification) = parser.notification(outer).unzip();
     let body = inner.as_deref().map_or(outer, str::as_bytes);
     if matches!(parser.message(body), Ok(Parsed::Pointer { .. })) {
-        return message::read(parser, message, object, sequence_attribute);
+        return Ok(message::read(parser, message, object, sequence_attribute)?);
     }
     if let Some(notification) = notification {
         message::adopt(notification, &mut message.sent, &mut message.attributes);
     }
-    let mapped = translate(parser, mapping, body).map_err(|bad| ListingError::BadField {
-        field: "/".to_string(),
-        found: format!("{REJECTED}: {}", bad.detail),
-        expected: match bad.code {
-            "unknown_op" => KNOWN_OPERATION,
-            PARTIAL_RECORD => WHOLE_LISTING,
-            "no_listing" => MORE_THAN_A_KEY,
-            _ => "one listing or delete",
-        },
-    })?;
+    let mapped = translate(parser, mapping, body).map_err(Invalid::Mapping)?;
     // If this fails, the quarantine keeps the original, which a corrected mapping can read.
     let content = message::read(parser, message, Some(&mapped), sequence_attribute)?;
     // What the store rejects can then be retried without the mapping.
@@ -58,30 +42,13 @@ fn set_state(message: &mut Received, state: &str, mapping: &SourceMapping) {
     message.attributes.push((state.to_string(), mapping.id_prefix().to_string()));
 }
 
-/// Returns the code under which a message is quarantined, which is the one that a load reports.
-pub(super) fn code_of(error: &ListingError) -> &'static str {
-    match error {
-        ListingError::BadField { expected: WHOLE_LISTING | UNCHANGED_VALUE, .. } => PARTIAL_RECORD,
-        ListingError::BadField { expected: MORE_THAN_A_KEY, .. } => "no_listing",
-        _ => error.code().as_str(),
-    }
-}
-
-/// Returns the reason to record in the quarantine. That of a mapping needs no further words.
-pub(super) fn detail_of(error: &ListingError) -> String {
-    match error {
-        ListingError::BadField { found, .. } if found.starts_with(REJECTED) => found.clone(),
-        _ => error.detail(),
-    }
-}
-
 /// Applies a mapping to the body of a queue message, which must be outside any SNS envelope.
 pub fn translate(
     parser: &Parser,
     mapping: &SourceMapping,
     body: &[u8],
 ) -> Result<Bytes, BadRecord> {
-    let invalid = |detail: String| BadRecord { code: "bad_field", detail };
+    let invalid = |detail: String| BadRecord { code: RecordCode::BadField, detail };
     let mut input = message::input(parser, body).with_layout(mapping.layout());
     let mut next = || input.next().map_err(|error| invalid(error.to_string()));
     let (Some(record), None) = (next()?, next()?) else {
@@ -92,7 +59,10 @@ pub fn translate(
     if !matches!(input.shape(), Some(Shape::Lines | Shape::Objects))
         && parser.key_only(&mapped).is_some()
     {
-        return Err(BadRecord { code: "no_listing", detail: ListingError::KeyOnly.detail() });
+        return Err(BadRecord {
+            code: RecordCode::NoListing,
+            detail: ListingError::KeyOnly.detail(),
+        });
     }
     Ok(mapped)
 }
@@ -104,8 +74,9 @@ mod tests {
 
     use super::*;
 
-    fn line(body: &str) -> String {
-        let mapping = SourceMapping::parse("id_prefix = 'x-'\nfields.id = '/Ref'").unwrap();
+    fn outcome(body: &str) -> Result<Content, Invalid> {
+        let mapping = "id_prefix = 'x-'\nfields.id = '/Ref'";
+        let mapping = SourceMapping::parse(mapping).unwrap();
         let mut message = Received {
             message_id: "m".into(),
             receipt_handle: "h".into(),
@@ -114,10 +85,23 @@ mod tests {
             receive_count: 1,
             attributes: Vec::new(),
         };
-        match read(&Parser::default(), &mapping, &mut message, None, None) {
+        read(&Parser::default(), &mapping, &mut message, None, None)
+    }
+
+    fn line(body: &str) -> String {
+        match outcome(body) {
             Ok(Content::Line(line)) => String::from_utf8(line).unwrap(),
             Ok(Content::Pointer(object)) => object.to_string(),
             Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn a_rejection_by_the_mapping_keeps_its_code_and_its_words() {
+        for (body, code) in [(r#"[{"Ref":1}]"#, "no_listing"), (r#"{"Price":5}"#, "bad_field")] {
+            let error = outcome(body).unwrap_err();
+            assert_eq!(error.code(), code, "{body}");
+            assert!(error.to_string().starts_with("rejected by the mapping: "), "{error}");
         }
     }
 

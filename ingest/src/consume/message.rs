@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
-use platbook_input::{Input, Options};
+use platbook_input::{BadRecord, Input, Options, RecordCode};
 use platbook_parser::forward::QueueOrder;
 use platbook_parser::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::TimeMs;
@@ -68,6 +68,32 @@ pub(super) enum Content {
     Line(Vec<u8>),
     /// A pointer to an object in an object store.
     Pointer(Object),
+}
+
+/// Why a message cannot be sent to the router.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Invalid {
+    #[error(transparent)]
+    Message(#[from] ListingError),
+    #[error("rejected by the mapping: {0}")]
+    Mapping(BadRecord),
+}
+
+impl Invalid {
+    /// Returns the code under which the message is quarantined.
+    pub(super) fn code(&self) -> &'static str {
+        use RecordCode::{
+            BadField, BadJson, BadUtf8, NoListing, PartialRecord, TooLarge, UnknownOp,
+        };
+        match self {
+            Invalid::Message(ListingError::Placeholder { .. }) => PartialRecord.as_str(),
+            Invalid::Message(error) => error.code().as_str(),
+            Invalid::Mapping(bad) => match bad.code {
+                UnknownOp | NoListing | PartialRecord => bad.code.as_str(),
+                BadUtf8 | BadJson | TooLarge | BadField => BadField.as_str(),
+            },
+        }
+    }
 }
 
 /// Returns the memory of a message's body and attributes. Either can be as large as a message.
@@ -209,10 +235,8 @@ pub(super) fn reshaped(
 
 impl Refused {
     /// An invalid message.
-    pub(super) fn new(message: Received, error: &ListingError, share: BudgetShare) -> Refused {
-        let (code, detail) =
-            (super::mapped::code_of(error).to_string(), super::mapped::detail_of(error));
-        Refused { message, code, detail, share }
+    pub(super) fn new(message: Received, error: &Invalid, share: BudgetShare) -> Refused {
+        Refused { message, code: error.code().to_string(), detail: error.to_string(), share }
     }
 
     /// A message whose object does not exist.

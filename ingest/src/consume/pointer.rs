@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use platbook_parser::ListingError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
@@ -10,7 +9,7 @@ use tracing::warn;
 use super::form::Form;
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
-use super::message::{Content, Object, Pending, Refused, Settled, memory_bytes};
+use super::message::{Content, Invalid, Object, Pending, Refused, Settled, memory_bytes};
 use super::retries::{self, ReturnedMessages, Waiting};
 use crate::queue::{FetchError, Received};
 
@@ -46,7 +45,7 @@ pub(super) struct Downstream {
 pub(super) async fn send_downstream(
     outlets: &Downstream,
     message: Received,
-    content: Result<Content, ListingError>,
+    content: Result<Content, Invalid>,
     object: Option<Object>,
     share: &mut BudgetShare,
 ) {

@@ -1,7 +1,7 @@
 //! Validation errors for messages and listings, each with a stable code.
 
 use super::minify::JsonError;
-use super::operation::{KNOWN_OPERATION, advice_for_op};
+use super::operation::advice_for_op;
 use platbook_protocol::frame::FrameError;
 use platbook_protocol::id::BadListingId;
 use platbook_protocol::problem::Code;
@@ -89,6 +89,23 @@ pub enum ListingError {
         /// The requested operation, truncated if it is long.
         found: String,
     },
+    /// A field that marks the operation of an event, with a value that does not name one.
+    #[error("field {field} is {found}, a listing or a known operation was expected")]
+    UnknownMarker {
+        /// JSON pointer of the field.
+        field: String,
+        /// The actual value, with any advice.
+        found: String,
+    },
+    /// A field has the placeholder that Debezium sends for a value that has not changed.
+    #[error(
+        "field {field} is Debezium's placeholder, the unchanged value (set REPLICA IDENTITY FULL \
+         on the source's table) was expected"
+    )]
+    Placeholder {
+        /// JSON pointer of the field.
+        field: String,
+    },
     /// The message has no sequence number, which `sequenced` ordering requires.
     #[error("message has no sequence, which sequenced ordering requires")]
     NoSequence,
@@ -116,9 +133,8 @@ impl ListingError {
             ListingError::NoListing | ListingError::Event { .. } | ListingError::KeyOnly => {
                 Code::NoListing
             }
-            ListingError::BadField { expected: KNOWN_OPERATION, .. } => Code::UnknownOp,
-            ListingError::BadField { .. } => Code::BadField,
-            ListingError::UnknownOp { .. } => Code::UnknownOp,
+            ListingError::BadField { .. } | ListingError::Placeholder { .. } => Code::BadField,
+            ListingError::UnknownOp { .. } | ListingError::UnknownMarker { .. } => Code::UnknownOp,
             ListingError::NoSequence => Code::NoSequence,
             ListingError::Frame(e) => match e {
                 FrameError::TooLarge { .. } => Code::ListingTooLarge,

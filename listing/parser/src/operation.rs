@@ -9,9 +9,6 @@ use super::ListingError;
 use super::extract::{Fields, shown};
 use super::model::{Field, Mapping, Status, json, names, value};
 
-/// What a [`ListingError::BadField`] expects in place of an unknown operation.
-pub const KNOWN_OPERATION: &str = "a listing or a known operation";
-
 /// No name of a marker is longer.
 const NAME_BYTES_MAX: usize = 20;
 /// A longer value is prose.
@@ -227,7 +224,7 @@ pub(super) fn check(
         return Ok(());
     }
     let found = format!("{:?} ({})", shown(&marker.value), marker.advice());
-    Err(ListingError::BadField { field: marker.pointer, found, expected: KNOWN_OPERATION })
+    Err(ListingError::UnknownMarker { field: marker.pointer, found })
 }
 
 #[cfg(test)]

@@ -7,9 +7,6 @@ use super::extract::{Fields, shown};
 use super::model::display::Verdict;
 use super::model::{Field, Mapping, Record, Status, value};
 
-/// What a [`ListingError::BadField`] expects in place of the placeholder.
-pub const UNCHANGED_VALUE: &str =
-    "the unchanged value (set REPLICA IDENTITY FULL on the source's table)";
 /// The placeholder as text and as bytes.
 const PLACEHOLDERS: [&str; 2] =
     ["__debezium_unavailable_value", "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="];
@@ -42,11 +39,9 @@ fn is_urgent(record: &Record<'_>) -> bool {
 /// Rejects a listing that has the placeholder, unless it is an opt-out or ends its offer.
 pub(super) fn check(fields: &Fields<'_, '_>, mapping: &Mapping) -> Result<(), ListingError> {
     match fields.members().iter().find(|(_, raw)| is_unavailable(raw)) {
-        Some((name, _)) if !is_urgent(&fields.record(mapping)) => Err(ListingError::BadField {
-            field: format!("/{}", shown(name)),
-            found: "Debezium's placeholder".to_string(),
-            expected: UNCHANGED_VALUE,
-        }),
+        Some((name, _)) if !is_urgent(&fields.record(mapping)) => {
+            Err(ListingError::Placeholder { field: format!("/{}", shown(name)) })
+        }
         _ => Ok(()),
     }
 }

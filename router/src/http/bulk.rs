@@ -15,7 +15,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
-use platbook_input::{BadRecord, Input, Options, Shape, ShapeError};
+use platbook_input::{BadRecord, Input, Options, RecordCode, Shape, ShapeError};
 use platbook_parser::{ListingError, MESSAGE_BYTES_MAX, Warning, Zone};
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::Message;
@@ -292,7 +292,15 @@ fn unreadable(error: ShapeError) -> ApiError {
 }
 
 fn bad_record(bad: BadRecord) -> ApiError {
-    ApiError::new(Code::try_parse(bad.code).unwrap_or(Code::BadJson), bad.detail)
+    let code = match bad.code {
+        RecordCode::BadUtf8 => Code::BadUtf8,
+        RecordCode::BadJson => Code::BadJson,
+        RecordCode::TooLarge => Code::ListingTooLarge,
+        RecordCode::BadField | RecordCode::PartialRecord => Code::BadField,
+        RecordCode::UnknownOp => Code::UnknownOp,
+        RecordCode::NoListing => Code::NoListing,
+    };
+    ApiError::new(code, bad.detail)
 }
 
 /// Writes a batch while holding its memory reservation, `permit`.

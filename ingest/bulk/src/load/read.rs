@@ -95,10 +95,11 @@ fn read(mut records: Records, plan: &Plan, chunks: &mpsc::Sender<Chunk>) -> anyh
             }
         }
         let Some(FileRecord { place, content }) = record else { break };
-        let row = content.map_err(|bad| rejection(bad.code, bad.detail)).and_then(|record| {
-            let version = examine(plan, &brief, &mut survey, number, &record)?;
-            Ok(version.map(|version| Row { place, record, version }))
-        });
+        let row =
+            content.map_err(|bad| rejection(bad.code.as_str(), bad.detail)).and_then(|record| {
+                let version = examine(plan, &brief, &mut survey, number, &record)?;
+                Ok(version.map(|version| Row { place, record, version }))
+            });
         match row {
             // These are still examined, so that a resumed load numbers the versions alike.
             _ if number < plan.skip => {}

@@ -17,7 +17,7 @@ use crate::error::ShapeError;
 use crate::foreign::HEADER_NOT_UTF_8;
 use crate::json::{PAGES_MAX, Page};
 use crate::options::{Decimal, Encoding, IdColumn};
-use crate::record::{BadRecord, Limits, Record};
+use crate::record::{BadRecord, Limits, Record, RecordCode};
 use crate::table::{self, Header, Table};
 
 /// The number of bytes in which the root element must start. HTTP headers may precede it.
@@ -260,7 +260,7 @@ fn decode(text: &[u8], declared: Encoding) -> Result<Cow<'_, str>, BadRecord> {
     let decoded = declared.0.decode_without_bom_handling_and_without_replacement(text);
     decoded.filter(|_| !is_utf_8).ok_or_else(|| {
         let detail = format!("the row is not in the declared encoding, {declared}; {MISLABELLED}");
-        BadRecord { code: "bad_utf8", detail }
+        BadRecord { code: RecordCode::BadUtf8, detail }
     })
 }
 

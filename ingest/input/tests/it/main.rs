@@ -62,7 +62,7 @@ fn plain(record: Record) -> (u64, Result<String, String>) {
             assert!(!bytes.contains(&b'\n'), "a record is one line: {bytes:?}");
             Ok(String::from_utf8(bytes.to_vec()).expect("a record is UTF-8"))
         }
-        Err(bad) => Err(format!("{}: {}", bad.code, bad.detail)),
+        Err(bad) => Err(format!("{}: {}", bad.code.as_str(), bad.detail)),
     };
     (record.line, content)
 }

@@ -13,7 +13,7 @@ fn outcome(mapping: &str, fields: &str) -> String {
     let fields = fields.replace("HOME", HOME).replace("KEY", r#""ListingKey":"1""#);
     let mapped = match mapping.apply(format!("{{{fields}}}").into()) {
         Ok(mapped) => mapped,
-        Err(bad) => return bad.code.to_string(),
+        Err(bad) => return bad.code.as_str().to_string(),
     };
     match platbook_listing::parser().message(&mapped) {
         Ok(Parsed::Upsert(one)) if platbook_listing::read(&one.body).is_public() => {
@@ -107,7 +107,7 @@ fn a_placeholder_for_an_unchanged_value_is_held_back_unless_the_seller_opts_out(
             "PublicRemarks": "__debezium_unavailable_value", "InternetAddressDisplayYN": is_shown});
         mapping.apply(serde_json::json!({"op": "u", "after": listing}).to_string().into())
     };
-    assert_eq!(apply(true).unwrap_err().code, "partial_record");
+    assert_eq!(apply(true).unwrap_err().code.as_str(), "partial_record");
     assert!(!String::from_utf8_lossy(&apply(false).unwrap()).contains("debezium"));
 }
 

@@ -114,5 +114,5 @@ fn mapped_body(
     let (parser, body) = (platbook_listing::parser(), corrected.unwrap_or(message.body.into()));
     let inner = parser.notification(&body).map(|(inner, _)| inner);
     let mapped = translate(&parser, mapping, inner.as_deref().map_or(&body, str::as_bytes));
-    mapped.map(Some).map_err(|bad| rejected(bad.code, &bad.detail))
+    mapped.map(Some).map_err(|bad| rejected(bad.code.as_str(), &bad.detail))
 }
