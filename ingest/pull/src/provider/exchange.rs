@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use flate2::read::MultiGzDecoder;
+use http::response::Parts;
 use http::{HeaderMap, HeaderName, Request, StatusCode, header};
 use http_body_util::BodyExt;
 use platbook_http::{Client, ErrorKind};
@@ -110,7 +111,7 @@ pub(super) async fn exchange(
     }
     let date = head.headers.get(header::DATE).and_then(|date| http_date(date.to_str().ok()?));
     let timing = Timing { requested, received, date: date.unwrap_or(received) };
-    Ok(match decompress(body) {
+    Ok(match decompress(&head, body) {
         Ok(body) if body.len() as u64 > RESPONSE_BYTES_MAX => Outcome::TooLarge,
         Ok(body) => Outcome::Reply(Box::new(Reply {
             status: head.status,
@@ -122,12 +123,42 @@ pub(super) async fn exchange(
     })
 }
 
-/// Recognizes gzip by its content, because neither JSON nor an image starts like it.
-fn decompress(body: Vec<u8>) -> std::io::Result<Vec<u8>> {
-    if !body.starts_with(b"\x1f\x8b") {
+/// Reverses the `Content-Encoding` of a response. Requests accept only gzip.
+fn decompress(head: &Parts, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
+    let coding = head.headers.get(header::CONTENT_ENCODING).map_or(&[][..], |one| one.as_bytes());
+    if !coding.eq_ignore_ascii_case(b"gzip") && !coding.eq_ignore_ascii_case(b"x-gzip") {
         return Ok(body);
     }
     let mut plain = Vec::new();
-    MultiGzDecoder::new(&body[..]).take(RESPONSE_BYTES_MAX + 1).read_to_end(&mut plain)?;
-    Ok(plain)
+    match MultiGzDecoder::new(&body[..]).take(RESPONSE_BYTES_MAX + 1).read_to_end(&mut plain) {
+        Ok(_) => Ok(plain),
+        // A redirect or a 429 must be obeyed even if its body is missing.
+        Err(_) if !head.status.is_success() => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::read::GzEncoder;
+
+    use super::*;
+
+    #[test]
+    fn a_body_is_decompressed_only_as_its_header_says() {
+        let read = |status: u16, coding: &str, body: &[u8]| {
+            let head = http::Response::builder().status(status);
+            let head = head.header(header::CONTENT_ENCODING, coding).body(()).unwrap();
+            decompress(&head.into_parts().0, body.to_vec()).ok()
+        };
+        let mut packed = Vec::new();
+        GzEncoder::new(&b"{}"[..], Compression::fast()).read_to_end(&mut packed).unwrap();
+        for coding in ["gzip", "GZIP", "x-gzip"] {
+            assert_eq!(read(200, coding, &packed), Some(b"{}".to_vec()));
+        }
+        assert_eq!(read(200, "identity", &packed), Some(packed.clone()));
+        assert_eq!(read(200, "gzip", &packed[..packed.len() - 1]), None);
+        assert_eq!(read(429, "gzip", b""), Some(Vec::new()));
+    }
 }
