@@ -34,11 +34,6 @@ pub(super) fn md5(bytes: &[u8]) -> [u8; 16] {
     Md5::digest(bytes).into()
 }
 
-/// Formats a digest as hexadecimal.
-pub(super) fn hex(digest: &[u8; 16]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Validates attributes and returns their checksum and their contribution to the message size.
 pub(super) fn check(attributes: &Attributes) -> Result<([u8; 16], usize), ServiceError> {
     if attributes.len() > ATTRIBUTES_MAX {

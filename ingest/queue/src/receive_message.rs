@@ -6,7 +6,7 @@ use platbook_protocol::TimeMs;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep_until};
 
-use super::attributes::{self, Attributes, hex, is_wanted};
+use super::attributes::{self, Attributes, is_wanted};
 use super::handle::Handle;
 use super::journal::uuid;
 use super::queue::{Delivery, Received};
@@ -153,7 +153,7 @@ fn push_message(
     let head = format!(
         "{{\"MessageId\":\"{}\",\"ReceiptHandle\":\"{handle}\",\"MD5OfBody\":\"{}\",\"Body\":",
         uuid(message.id),
-        hex(&message.body_md5)
+        hex::encode(message.body_md5)
     );
     out.extend_from_slice(head.as_bytes());
     out.extend_from_slice(&message.body);
@@ -207,7 +207,7 @@ fn push_attributes(
         let (md5, _) = attributes::check(&wanted)?;
         out.extend_from_slice(b",\"MessageAttributes\":");
         serde_json::to_writer(&mut *out, &wanted)?;
-        let md5 = format!(",\"MD5OfMessageAttributes\":\"{}\"", hex(&md5));
+        let md5 = format!(",\"MD5OfMessageAttributes\":\"{}\"", hex::encode(md5));
         out.extend_from_slice(md5.as_bytes());
     }
     Ok(())

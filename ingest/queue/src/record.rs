@@ -324,10 +324,6 @@ mod tests {
         ]
     }
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn the_format_on_disk_is_stable() {
         let golden = [
@@ -340,11 +336,11 @@ mod tests {
             "090000008e84d05f030900000001717b7d",
             "05000000db01368e0409000000",
         ];
-        assert_eq!(hex(&segment_head(7)), "5042464545440a010700000015e2b34f");
+        assert_eq!(hex::encode(segment_head(7)), "5042464545440a010700000015e2b34f");
         for (record, expected) in records().iter().zip(golden) {
             let mut out = Vec::new();
             encode(record, &mut out);
-            assert_eq!(hex(&out), expected);
+            assert_eq!(hex::encode(out), expected);
         }
     }
 

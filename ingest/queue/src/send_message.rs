@@ -154,13 +154,13 @@ impl Service {
         let body_md5 = attributes::md5(text.as_bytes());
         let id = new_id();
         let mut response =
-            json!({ "MessageId": uuid(id), "MD5OfMessageBody": attributes::hex(&body_md5) });
+            json!({ "MessageId": uuid(id), "MD5OfMessageBody": hex::encode(body_md5) });
         if !entry.message_attributes.is_empty() {
-            response["MD5OfMessageAttributes"] = Value::from(attributes::hex(&attributes_md5));
+            response["MD5OfMessageAttributes"] = Value::from(hex::encode(attributes_md5));
         }
         if !entry.message_system_attributes.is_empty() {
             let (md5, _) = attributes::check(&entry.message_system_attributes)?;
-            response["MD5OfMessageSystemAttributes"] = Value::from(attributes::hex(&md5));
+            response["MD5OfMessageSystemAttributes"] = Value::from(hex::encode(md5));
         }
         let trace = entry.message_system_attributes.get("AWSTraceHeader");
         let trace = trace.and_then(|a| a.string_value.clone()).unwrap_or_default();

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use percent_encoding::percent_decode_str;
 use platbook_input::json::Page;
 use platbook_listing::names::{contains_any, is_any, same};
 use platbook_listing::{Field, Kind};
@@ -26,12 +25,10 @@ pub(super) struct Query {
 
 /// Returns the decoded value of a parameter. A leading `$` or `_` in its name is ignored.
 pub(super) fn parameter(url: &str, names: &str) -> Option<String> {
-    let decode =
-        |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let (_, query) = url.split_once('?')?;
-    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let (_, value) = pairs.find(|(name, _)| is_any(decode(name).trim_start_matches('$'), names))?;
-    Some(decode(value))
+    let mut pairs = form_urlencoded::parse(query.as_bytes());
+    let (_, value) = pairs.find(|(name, _)| is_any(name.trim_start_matches('$'), names))?;
+    Some(value.into_owned())
 }
 
 pub(super) fn filter(url: &str) -> Option<String> {
