@@ -83,9 +83,6 @@ pub(crate) struct PullArgs {
     /// Which photos to copy
     #[arg(long, value_enum, default_value_t = Scope::All)]
     pub(crate) photo_scope: Scope,
-    /// Give a listing the paths of all its photos at once, instead of null until each is copied
-    #[arg(long)]
-    pub(crate) early_photo_links: bool,
     /// Separate budget for downloads, which otherwise count against --budget [default: the
     /// preset's, unless --budget is set]
     #[arg(long, value_name = "N/PERIOD", value_delimiter = ',')]

@@ -20,7 +20,7 @@
 //! - A record is stamped with the time before it was requested, so a later message wins.
 //! - A listing is swept only if the list of keys and a lookup both lack it, and it has not changed.
 //! - A position is used only with credentials that lead to the same feed.
-//! - A listing links only to copies that have been written, except with `--early-photo-links`.
+//! - A listing links only to copies that have been written.
 
 mod args;
 mod budget;

@@ -55,8 +55,6 @@ pub(crate) struct Settings {
     pub(crate) response_timeout: Duration,
     pub(crate) copies_photos: bool,
     pub(crate) photo_scope: Scope,
-    /// Whether a listing may link to copies that do not exist yet.
-    pub(crate) links_early: bool,
     pub(crate) tracks_history: bool,
     pub(crate) is_dry_run: bool,
     /// A hash of all that determines what is stored. If it changes, the source is copied again.
@@ -124,7 +122,6 @@ impl Settings {
             response_timeout: Duration::from_secs(args.response_timeout),
             copies_photos: photos.is_some(),
             photo_scope: args.photo_scope,
-            links_early: args.early_photo_links,
             tracks_history: args.track_history,
             is_dry_run: args.dry_run,
             parsed_fingerprint: hash(mapping.as_deref().map(canonical).unwrap_or_default()),

@@ -175,8 +175,7 @@ impl Writer {
         if self.settings.copies_photos {
             let source = &self.settings.source;
             let unlinked = |body| retain_links(body, source, |_| false);
-            let keeps =
-                |path: &str| self.settings.links_early || record.gallery.has_copy(path, old);
+            let keeps = |path: &str| record.gallery.has_copy(path, old);
             body = retain_links(new, source, keeps).into();
             is_change = is_change && unlinked(new) != unlinked(old);
         } else if is_change && purpose == Purpose::Poll && differs_only_in_signatures(new, old) {

@@ -65,7 +65,6 @@ pub(crate) enum Command {
         "load --dry-run listings.xlsx",
         "load listings.csv --rejects rejects.ndjson",
     ]))]
-    #[command(alias = "import")]
     Load(load::LoadArgs),
     /// Export a snapshot of all listings as NDJSON
     #[command(after_help = examples(&["export --to listings.ndjson.zst"]))]

@@ -202,20 +202,7 @@ def photo_order(stage: Stage) -> None:
     assert not failure.parent.exists()
 
 
-def early_links(stage: Stage) -> None:
-    provider = Provider()
-    provider.put("early", provider.now(9000), StandardStatus="Active")
-    for key in ("cover", "second"):
-        provider.add_photo("early", key, ModificationTimestamp=provider.now(9000))
-    flags = ("--source", "early", "--photos", "early", "--photo-scope", "covers", "--early-photo-links")
-    stage.pull(provider, *flags)
-    urls = [media["MediaURL"] for media in stage.listings("early")["early"]["Media"]]
-    assert len(urls) == 2 and all(url.startswith("/photos/early/") for url in urls), urls
-    assert [one.path for one in provider.requests if one.path.startswith("/img/")] == ["/img/cover"]
-
-
 def providers(stage: Stage) -> None:
     shared_token(stage)
     replication_without_time_filters(stage)
     photo_order(stage)
-    early_links(stage)
