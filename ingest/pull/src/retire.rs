@@ -55,9 +55,7 @@ pub(crate) async fn run(args: &PullArgs, retirement: Retirement) -> Result<()> {
     // The position goes first, because it must never cover listings that have been deleted.
     if !args.dry_run {
         saved.remove().await?;
-        if saved.has_checkpoints() {
-            platbook_watch::forget(&client, &group_of(&source)).await?;
-        }
+        platbook_watch::forget(&client, &group_of(&source)).await?;
     }
     let mut deleted = 0;
     if retirement == Retirement::Delete {

@@ -1,19 +1,16 @@
 //! Stores the versions of a source's position, each only if it follows the latest one.
 //!
-//! From format level 7, the position is the checkpoint `pull.SOURCE`. Below that level, and in
-//! release `61b3f478`, each version is a consumer group named `pull-SOURCE.VERSION`, whose `status`
-//! filter holds the JSON. Such a position is read while there is no checkpoint, and its groups are
-//! deleted after the checkpoint has been written. A restore or a rewind removes both forms.
+//! The position is the checkpoint `pull.SOURCE`. A store may still hold one in format 1: a consumer
+//! group named `pull-SOURCE.VERSION`, whose `status` filter holds the JSON. Such a position is read
+//! while there is no checkpoint, and its groups are deleted after the checkpoint has been written.
+//! A restore or a rewind removes both forms.
 //!
 //! A checkpoint is written only by a member of the group `pull-SOURCE`. If it exists without that
 //! group, an operator has deleted the group to retire the source, and the position is void.
 
 use anyhow::{Context, Result, bail, ensure};
 use platbook_client::Client;
-use platbook_client::changes::Filter;
-use platbook_client::group::GroupOptions;
 use platbook_client::internal::{CheckpointError, CheckpointVersion, Checkpoints};
-use platbook_protocol::problem::Code;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -22,7 +19,7 @@ use crate::budget::Ledger;
 use crate::position::Position;
 use crate::settings::{Fatal, group_of};
 
-/// The format in a group. It has the new fields too, which the earlier release ignores.
+/// The format in a group.
 const GROUP_FORMAT: u32 = 1;
 pub(crate) const FORMAT: u32 = 2;
 
@@ -53,7 +50,6 @@ pub(crate) struct SavedPosition {
     client: Client,
     checkpoints: Checkpoints,
     source: String,
-    has_checkpoints: bool,
     checkpoint: Option<CheckpointVersion>,
     group_number: u64,
     may_have_groups: bool,
@@ -65,16 +61,10 @@ impl SavedPosition {
             client: client.clone(),
             checkpoints: Checkpoints::new(client),
             source: source.to_string(),
-            has_checkpoints: false,
             checkpoint: None,
             group_number: 0,
             may_have_groups: true,
         }
-    }
-
-    /// Returns whether the cluster was found to support checkpoints.
-    pub(crate) fn has_checkpoints(&self) -> bool {
-        self.has_checkpoints
     }
 
     /// Returns the latest version, and changes nothing in the store.
@@ -86,17 +76,11 @@ impl SavedPosition {
     }
 
     async fn read_text(&mut self) -> Result<Option<String>> {
-        match self.checkpoints.get::<Box<RawValue>>(&self.checkpoint_name()).await {
-            // A level is never lowered, so one outdated router must not hide a known checkpoint.
-            Err(CheckpointError::Unsupported) if !self.has_checkpoints => {}
-            saved => {
-                let saved = saved.context("cannot read the position")?;
-                self.has_checkpoints = true;
-                self.checkpoint = saved.as_ref().map(|saved| saved.version);
-                if let Some(saved) = saved {
-                    return Ok(Some(saved.value.get().to_string()));
-                }
-            }
+        let saved = self.checkpoints.get::<Box<RawValue>>(&self.checkpoint_name()).await;
+        let saved = saved.context("cannot read the position")?;
+        self.checkpoint = saved.as_ref().map(|saved| saved.version);
+        if let Some(saved) = saved {
+            return Ok(Some(saved.value.get().to_string()));
         }
         let Some((number, text)) = self.groups().await?.pop() else { return Ok(None) };
         self.group_number = number;
@@ -107,11 +91,8 @@ impl SavedPosition {
     /// Returns the version of the checkpoint if its source was retired by deleting its group.
     pub(crate) async fn retired_version(&self) -> Result<Option<CheckpointVersion>> {
         // The checkpoint is read first, so that it cannot be from a process that has just started.
-        let saved = match self.checkpoints.get::<IgnoredAny>(&self.checkpoint_name()).await {
-            Ok(None) | Err(CheckpointError::Unsupported) => return Ok(None),
-            Ok(Some(saved)) => saved,
-            Err(error) => return Err(error).context("cannot read the position"),
-        };
+        let saved = self.checkpoints.get::<IgnoredAny>(&self.checkpoint_name()).await;
+        let Some(saved) = saved.context("cannot read the position")? else { return Ok(None) };
         let election = self.client.group(group_of(&self.source)).status().await?;
         Ok(election.is_none().then_some(saved.version))
     }
@@ -133,9 +114,6 @@ impl SavedPosition {
 
     /// Saves the next version, or fails with [`Superseded`].
     pub(crate) async fn write(&mut self, version: Version) -> Result<()> {
-        if !self.has_checkpoints {
-            return self.write_group(Version { format: GROUP_FORMAT, ..version }).await;
-        }
         match self.checkpoints.put(&self.checkpoint_name(), self.checkpoint, &version).await {
             Err(CheckpointError::Conflict) => bail!(Superseded),
             saved => self.checkpoint = Some(saved.context("cannot save the position")?),
@@ -165,26 +143,6 @@ impl SavedPosition {
         if election.status().await?.is_some() {
             election.delete().await?;
         }
-        Ok(())
-    }
-
-    /// Creating a group is atomic and fails if it exists, so only one process gets each number.
-    async fn write_group(&mut self, version: Version) -> Result<()> {
-        let number = self.group_number + 1;
-        let filter = Filter::new().status(serde_json::to_string(&version)?);
-        let group = self.client.group(self.group_name(number)).owned();
-        match group.create(&GroupOptions::new().from_now().filter(filter)).await {
-            Err(error) if error.problem().is_some_and(|p| p.is(Code::GroupExists)) => {
-                bail!(Superseded)
-            }
-            created => created.context("cannot save the position")?,
-        };
-        // The name is also free if its version has been replaced already.
-        let mut groups = self.groups().await?;
-        let latest = groups.pop().map(|(number, _)| number);
-        self.remove_groups(&groups).await?;
-        ensure!(latest == Some(number), Superseded);
-        self.group_number = number;
         Ok(())
     }
 

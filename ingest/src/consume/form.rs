@@ -2,7 +2,7 @@
 //!
 //! A listing is normally forwarded unread, and the router parses it. During a reload the ingester
 //! sends only its digest instead. A message that the router does not accept in
-//! either form is parsed here and sent as a line, which every release understands.
+//! either form is parsed here and sent as a line, which does not depend on the router's parser.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -147,7 +147,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
     }
 }
 
-/// Sends one request. A batch that consists of lines takes the route that every release has.
+/// Sends one request. A batch that consists of lines goes to `/v1/listings`.
 async fn send(ingest: &Ingest, batch: &[Pending]) -> Result<BulkAnswer, WriteError> {
     let lines: Option<Vec<&[u8]>> = batch.iter().map(|pending| pending.form.line()).collect();
     let request = match lines {
@@ -240,7 +240,7 @@ async fn try_forward(ingest: &Ingest, batch: &[Pending]) -> Option<Vec<Verdict>>
         },
         Err(error) => chain(&error),
     };
-    // An earlier release lacks the route, and answers with 403, 404 or a closed connection.
+    // A router refuses the batch if its version or its `[fields]` differ, but still accepts lines.
     if ingest.forms.pause() {
         warn!(
             error,

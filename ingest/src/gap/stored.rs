@@ -106,6 +106,7 @@ pub async fn close_gaps(
     copy: ComparedCopy<'_>,
 ) -> Result<Vec<(String, Gap)>, GapError> {
     let names = match Checkpoints::new(client).names(PREFIX).await {
+        // A caller without the `ingest` permission may compare a copy, but ends no finding.
         Err(CheckpointError::Unsupported) => Vec::new(),
         names => names?,
     };

@@ -105,11 +105,6 @@ pub async fn accept(client: &Client, source: &str) -> Result<Vec<String>, WatchE
 ///
 /// Fails if the shape cannot be read or deleted.
 pub async fn forget(client: &Client, source: &str) -> Result<(), WatchError> {
-    match load(client, source).await {
-        Ok(Some((_, version))) => {
-            Ok(Checkpoints::new(client).delete(&checkpoint(source), version).await?)
-        }
-        Ok(None) | Err(WatchError::Store(CheckpointError::Unsupported)) => Ok(()),
-        Err(error) => Err(error),
-    }
+    let Some((_, version)) = load(client, source).await? else { return Ok(()) };
+    Ok(Checkpoints::new(client).delete(&checkpoint(source), version).await?)
 }

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use platbook_client::{Client, ClientFlags, ZipListings};
 use platbook_program::screen::{Screen, counted};
 use platbook_protocol::ShardId;
-use platbook_protocol::level::Level;
 use platbook_protocol::token::Token;
 use tokio::sync::mpsc;
 
@@ -68,13 +67,8 @@ struct Batch {
     cursor: Option<String>,
 }
 
-/// The parts of the shard map that determine how to scan.
-#[derive(PartialEq)]
-struct Layout {
-    /// The data shards and their first slots.
-    shards: Vec<(ShardId, u64)>,
-    is_resumable: bool,
-}
+/// The data shards and their first slots.
+type Layout = Vec<(ShardId, u64)>;
 
 impl Listings {
     /// Takes a snapshot of every shard, retrying if a shard splits in the meantime.
@@ -87,8 +81,8 @@ impl Listings {
         let mut layout = layout_of(client).await?;
         for _ in 0..ATTEMPTS_MAX {
             let mut cursors = Cursors::new();
-            if let Some(start) = start.filter(|start| layout.is_resumable || !start.is_empty()) {
-                for (_, first_slot) in &layout.shards {
+            if let Some(start) = start {
+                for (_, first_slot) in &layout {
                     // A shard that was split off inherits the cursor of its parent.
                     let saved = start.range(..=first_slot).next_back();
                     cursors.insert(*first_slot, saved.map_or(Some(String::new()), |s| s.1.clone()));
@@ -102,7 +96,7 @@ impl Listings {
             }
             let (sender, batches) = mpsc::channel(BATCHES_MAX);
             // Read all shards concurrently, because the server closes a stream that is not read.
-            for (stream, (_, first_slot)) in streams.into_iter().zip(layout.shards) {
+            for (stream, (_, first_slot)) in streams.into_iter().zip(layout) {
                 if cursors.get(&first_slot) != Some(&None) {
                     let has_cursors = !cursors.is_empty();
                     tokio::spawn(read_batches(stream, first_slot, has_cursors, sender.clone()));
@@ -129,8 +123,7 @@ async fn layout_of(client: &Client) -> anyhow::Result<Layout> {
     let shards: Vec<_> =
         shards.filter_map(|shard| Some((shard.id, u64::from(shard.slots?.first)))).collect();
     ensure!(!shards.is_empty(), "the cluster has no shards");
-    let is_resumable = cluster.format >= Some(Level::RESUMABLE_SCANS.0);
-    Ok(Layout { shards, is_resumable })
+    Ok(shards)
 }
 
 /// Opens a snapshot stream for each shard and merges their resume tokens.
@@ -141,7 +134,7 @@ async fn snapshots(
 ) -> anyhow::Result<(Token, Vec<ZipListings>)> {
     let mut streams = Vec::new();
     let mut token: Option<Token> = None;
-    for (shard, first_slot) in &layout.shards {
+    for (shard, first_slot) in layout {
         let stream = match cursors.get(first_slot) {
             Some(Some(cursor)) => client.admin().export_shard_from(*shard, cursor).await?,
             Some(None) | None => client.admin().export_shard(*shard).await?,
@@ -239,7 +232,6 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
         tokio::task::block_in_place(|| out.write(&lines))?;
         if let Some(to) = to
             && unsaved_bytes >= CHECKPOINT_BYTES
-            && !listings.cursors.is_empty()
         {
             unsaved_bytes = 0;
             progress.cursors.clone_from(&listings.cursors);

@@ -27,9 +27,8 @@ use crate::settings::Settings;
 use crate::status::Status;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
-/// The total size of the saved links. A group's settings are limited to 16 KiB.
+/// The total size of the saved links.
 const LINKS_BYTES_MAX: usize = 32 << 10;
-const GROUP_LINKS_BYTES_MAX: usize = 3_000;
 const AWAITING_RESTORE: &str =
     "the cluster was replaced; waiting until `platbook restore` has finished";
 
@@ -88,10 +87,6 @@ impl Journal {
         self.clock.wall()
     }
 
-    pub(crate) fn has_checkpoints(&self) -> bool {
-        self.saved.has_checkpoints()
-    }
-
     /// Replaces the position with the saved one.
     pub(crate) async fn load(&mut self) -> Result<()> {
         self.reserved = None;
@@ -105,11 +100,6 @@ impl Journal {
         self.was_serving |= state == RestoreState::Serving;
         if !std::mem::replace(&mut self.has_loaded, true) {
             self.is_new = latest.is_none();
-            if !self.has_checkpoints() && !self.settings.budget.is_empty() {
-                tracing::warn!(
-                    "below format level 7, sources with one token do not share a budget"
-                );
-            }
         }
         self.start_over();
         self.token = None;
@@ -164,7 +154,7 @@ impl Journal {
         }
         let is_intact = self.follow().await?;
         let mut position = self.position.clone();
-        let mut room = if self.has_checkpoints() { LINKS_BYTES_MAX } else { GROUP_LINKS_BYTES_MAX };
+        let mut room = LINKS_BYTES_MAX;
         let pass = position.pass.as_mut().map(|pass| &mut pass.cursor);
         for cursor in pass.into_iter().chain(position.photos.cursors()) {
             match room.checked_sub(cursor.link.as_ref().map_or(0, String::len)) {

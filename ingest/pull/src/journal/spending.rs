@@ -52,9 +52,7 @@ pub(crate) struct Grant {
 impl Journal {
     /// Waits until the budget allows a request.
     pub(crate) async fn acquire(&mut self, priority: Priority) -> Result<Grant> {
-        let is_separate = priority.is_download
-            && self.settings.photo_budget.is_some()
-            && self.saved.has_checkpoints();
+        let is_separate = priority.is_download && self.settings.photo_budget.is_some();
         let limits = self.limits(is_separate).to_vec();
         let own_limits = if is_separate { &[][..] } else { &limits };
         let shared = self.shared_budget(is_separate);
@@ -161,7 +159,7 @@ impl Journal {
     }
 
     fn shared_budget(&self, is_separate: bool) -> Option<SharedBudget> {
-        (self.saved.has_checkpoints() && !self.limits(is_separate).is_empty())
+        (!self.limits(is_separate).is_empty())
             .then(|| SharedBudget::new(&self.client, &self.credential, is_separate))
     }
 }

@@ -136,11 +136,10 @@ impl Puller {
         // This version must supersede the one without the links, and nothing newer.
         let timing = Timing { requested: TimeMs(timing.requested.0 + 1), ..timing };
         self.writer.store(grown, timing, Purpose::Poll).await?;
-        let has_checkpoints = self.journal.has_checkpoints();
         let work = &mut self.journal.position.photos;
         for Mapped { id, key, stamp, gallery, .. } in &*records {
             if gallery.awaits_retry(self.settings.photo_scope) {
-                work.retry(key, *stamp, has_checkpoints);
+                work.retry(key, *stamp);
             }
             let surplus = gallery.surplus();
             if !surplus.is_empty() && !files.try_tidy(&self.client, id, Some(surplus)).await {

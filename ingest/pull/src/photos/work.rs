@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::cursor::Cursor;
 use crate::position::is_default;
 
-/// The total size of the keys whose photos await another attempt, in a checkpoint and in a group.
+/// The total size of the keys whose photos await another attempt.
 const RETRY_BYTES_MAX: usize = 32 << 10;
-const GROUP_RETRY_BYTES_MAX: usize = 1_500;
 /// The total size of the IDs whose copies must be compared with the store.
 const UNTIDY_BYTES_MAX: usize = 1_500;
 
@@ -119,10 +118,9 @@ impl PhotoWork {
     }
 
     /// Notes that a listing has a failed download that may be repeated.
-    pub(super) fn retry(&mut self, key: &str, stamp: Option<TimeMs>, has_checkpoints: bool) {
-        let bytes_max = if has_checkpoints { RETRY_BYTES_MAX } else { GROUP_RETRY_BYTES_MAX };
+    pub(super) fn retry(&mut self, key: &str, stamp: Option<TimeMs>) {
         self.retries.retain(|(known, _)| known != key);
-        if self.retries.iter().map(|(key, _)| key.len() + 8).sum::<usize>() < bytes_max {
+        if self.retries.iter().map(|(key, _)| key.len() + 8).sum::<usize>() < RETRY_BYTES_MAX {
             self.retries.push((key.to_string(), 0));
         } else {
             lower(&mut self.retry_since, stamp);
@@ -184,8 +182,8 @@ mod tests {
     #[test]
     fn too_many_failures_start_one_pass_in_the_next_retry_period() {
         let mut work = PhotoWork::default();
-        (0..500).for_each(|key| work.retry(&key.to_string(), Some(TimeMs(7)), false));
-        assert!(!work.has_backlog() && work.retries.len() < 200);
+        (0..500).for_each(|key| work.retry(&format!("{key:0100}"), Some(TimeMs(7))));
+        assert!(!work.has_backlog() && work.retries.len() == RETRY_BYTES_MAX.div_ceil(108));
         work.begin_retry_period(TimeMs(9));
         assert_eq!((work.all.next, work.retry_since), (Some(TimeMs(7)), None));
     }
