@@ -115,8 +115,9 @@ fn fits(dictionary: &Arc<Dictionary>, name: Option<&DictionaryName>, frame: &[u8
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::command::Operation;
     use platbook_protocol::frame::Compressor;
-    use platbook_protocol::op::{Body, Op, OpList};
+    use platbook_protocol::op::{Body, OpList};
     use platbook_protocol::{Digest, Revision, Zip};
 
     use super::*;
@@ -131,7 +132,7 @@ mod tests {
         for frame in &frames {
             let (zip, revision, digest) = (Zip::Unknown, Revision(1), Digest([0; 16]));
             let body = Body { summary: &[], frame };
-            ops.push(&Op::Write { id: "a", zip, revision, digest, body });
+            ops.push(&Operation::Write { id: "a", zip, revision, digest, body, cause: None });
         }
         let sample = samples(ops.bytes())[&1];
         assert_eq!(sample, frames[1], "the other frame decodes with any dictionary");

@@ -237,8 +237,10 @@ pub(crate) async fn watch(node: Arc<Node>) {
 
 #[cfg(test)]
 mod tests {
-    use platbook_engine::command;
-    use platbook_protocol::op::{Op, OpList, Stamp};
+    use platbook_protocol::command::{Header, Operation};
+    use platbook_protocol::history::Era;
+    use platbook_protocol::level::Level;
+    use platbook_protocol::op::{OpList, Stamp};
     use platbook_protocol::register::Recreate;
     use platbook_protocol::{Revision, TimeMs};
 
@@ -280,14 +282,17 @@ mod tests {
     #[test]
     fn writes_stop_before_replication_and_maintenance_never_stops() {
         let space = Space::default();
-        let admits = |op: Op<'_>| {
+        let admits = |op: Operation<'_>| {
             let mut ops = OpList::default();
             ops.push(&op);
             let recreate = Recreate::BothClocks;
             let stamp = Stamp { clock: TimeMs(1), skew_ms: 0, recreate, tombstone_retention_ms: 0 };
-            space.admits([&command::ops(stamp, &[ops.bytes()])[..]].into_iter())
+            let header =
+                Header { level: Level::FIRST, stamp, marker_retention_ms: 0, era: Era::default() };
+            space.admits([&header.encode_batch(&[ops.bytes()])[..]].into_iter())
         };
-        let writes = || (0..100).filter(|_| admits(Op::Settle { id: "a", revision: Revision(1) }));
+        let writes =
+            || (0..100).filter(|_| admits(Operation::Settle { id: "a", revision: Revision(1) }));
         for (free, is_read_only, replicated) in [
             (80 * MIB, false, 100..=100),
             (79 * MIB, true, 100..=100),
@@ -299,7 +304,7 @@ mod tests {
             space.update((free, 400 * MIB), DISK_FREE_PERCENT, 40 * MIB);
             assert_eq!(space.is_read_only(), is_read_only, "{free}");
             assert!(replicated.contains(&writes().count()), "{free}");
-            assert!(admits(Op::Sweep { collect_max: 1 }));
+            assert!(admits(Operation::Sweep { collect_max: 1 }));
         }
     }
 }

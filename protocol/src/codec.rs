@@ -1,5 +1,7 @@
 //! Bincode encoding with a version byte, a size limit and rejection of trailing bytes.
 
+use crate::group::codec::{join_owner, take_owner};
+use crate::group::{ConsumerGroup, GroupSettings};
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
@@ -185,6 +187,34 @@ impl<Context> Decode<Context> for Upsert {
 }
 
 bincode::impl_borrow_decode!(Upsert);
+
+impl Encode for ConsumerGroup {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let ConsumerGroup { secret, start, origin, generation, is_paused, members, .. } = self;
+        let settings = (join_owner(self), self.settings.lease);
+        (settings, secret, start, origin, generation, is_paused, members).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for ConsumerGroup {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let mut settings = GroupSettings::decode(decoder)?;
+        let ownership = take_owner(&mut settings.query);
+        let (secret, start, origin, generation, is_paused, members) = Decode::decode(decoder)?;
+        Ok(ConsumerGroup {
+            settings,
+            ownership,
+            secret,
+            start,
+            origin,
+            generation,
+            is_paused,
+            members,
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(ConsumerGroup);
 
 /// The first byte of a map that includes its format level. Level 1 maps start with the cluster ID
 /// as a varint, which never starts with this byte.

@@ -2,7 +2,7 @@
 //!
 //! A log entry holds one [`Command`]. The usual one is a batch of [`Operation`]s, each of which has
 //! an [`Outcome`]. Every variant has one meaning, and the types are free to change: the bytes are
-//! defined in `command_codec`, and the released `Op` and `OpOutcome` are adapters.
+//! defined in `command_codec`.
 //!
 //! # Adding a variant
 //!
@@ -30,7 +30,7 @@ use crate::late::{Dating, Received};
 use crate::level::Level;
 use crate::map::ShardMap;
 use crate::op::{Body, Stamp};
-use crate::register::{Admission, Admitted, Label, Message, Settled};
+use crate::register::{Admission, Admitted, IF_ABSENT, IF_PRESENT, Label, Message, Settled};
 use crate::row::WriteOutcome;
 use crate::vetting::Vetting;
 use crate::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip};
@@ -217,6 +217,33 @@ pub struct Submission<'a> {
     pub keep_body: bool,
 }
 
+impl<'a> Submission<'a> {
+    /// Creates a submission without a tag, a dating or a sketch.
+    pub fn new(id: &'a str, admission: Admission, body: Option<Body<'a>>) -> Submission<'a> {
+        let Admission { message, queued_at, floor, if_match, keep_body } = admission;
+        Submission {
+            id,
+            message,
+            queued_at,
+            floor,
+            condition: if_match.map(Condition::from_if_match),
+            tag: None,
+            dating: None,
+            vetting: None,
+            leeway_ms: None,
+            body,
+            keep_body,
+        }
+    }
+
+    /// Reverses [`Submission::new`].
+    pub fn admission(&self) -> Admission {
+        let Submission { message, queued_at, floor, keep_body, .. } = *self;
+        let if_match = self.condition.map(Condition::to_if_match);
+        Admission { message, queued_at, floor, if_match, keep_body }
+    }
+}
+
 /// The state in which a register accepts a new message. It accepts a repetition in any state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -228,6 +255,31 @@ pub enum Condition {
     Absent,
     /// No state will do, so an upsert must repeat the live listing, and needs no body.
     Unchanged,
+}
+
+/// No listing has this revision, so only a repetition can satisfy it.
+const IF_UNCHANGED: Revision = Revision(0);
+
+impl Condition {
+    /// Interprets an [`Admission::if_match`].
+    pub fn from_if_match(if_match: Revision) -> Condition {
+        match if_match {
+            IF_PRESENT => Condition::Present,
+            IF_ABSENT => Condition::Absent,
+            IF_UNCHANGED => Condition::Unchanged,
+            revision => Condition::Revision(revision),
+        }
+    }
+
+    /// Reverses [`Condition::from_if_match`].
+    pub fn to_if_match(self) -> Revision {
+        match self {
+            Condition::Present => IF_PRESENT,
+            Condition::Absent => IF_ABSENT,
+            Condition::Unchanged => IF_UNCHANGED,
+            Condition::Revision(revision) => revision,
+        }
+    }
 }
 
 /// What a conditional message asks of the register beyond its condition.
@@ -252,9 +304,8 @@ pub struct Carrier {
 
 /// A command that repairs or protects a shard without writing any row. All are idempotent, and
 /// result in `Noted` or `WrongShard`.
-// This released type can grow, so it needs no adapter. The order of its variants is stored.
+// The order of its variants is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum Repair {
     /// Raises the horizon above `revision`, so that a stalled write must be admitted again.
     Fence {

@@ -31,7 +31,7 @@ impl WriteKey {
     }
 
     /// The inverse of [`WriteKey::from_bits`].
-    pub(crate) fn bits(self) -> u64 {
+    pub fn bits(self) -> u64 {
         self.0
     }
 }

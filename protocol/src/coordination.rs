@@ -24,12 +24,10 @@
 
 use bincode::{Decode, Encode};
 
-use crate::command::Tag;
+use crate::command::{Outcome, Tag};
 use crate::conditional::WriteKey;
 use crate::correction::without_times;
-use crate::op::OpOutcome;
 use crate::register::{Admission, Admitted, Decision, Label, Message, Register, Settled};
-use crate::released::write_key::{pack, unpack};
 use crate::row::{Row, WriteOutcome};
 use crate::{Digest, Revision, TimeMs, Zip};
 
@@ -40,14 +38,14 @@ pub const READMITS_MAX: u8 = 8;
 /// The next action for the driver, which passes the result to [`Coordination::on`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// `Op::Admit` in the shard of the id, with the body if `keep_body` is set.
+    /// `Operation::Admit` in the shard of the id, with the body if `keep_body` is set.
     Admit(Admission),
     /// A linearizable read of the row, without its body.
     CheckRow {
         /// The ZIP of the row.
         zip: Zip,
     },
-    /// `Op::Write` in the shard of the ZIP. A driver without the body drops the message.
+    /// `Operation::Write` in the shard of the ZIP. A driver without the body drops the message.
     Write {
         /// The ZIP of the row.
         zip: Zip,
@@ -56,7 +54,7 @@ pub enum Step {
         /// The digest of the upsert.
         digest: Digest,
     },
-    /// `Op::Erase` in the shard of the ZIP.
+    /// `Operation::Erase` in the shard of the ZIP.
     Erase {
         /// The ZIP of the row.
         zip: Zip,
@@ -65,14 +63,14 @@ pub enum Step {
         /// The ZIP it moved to; `None` where it was deleted.
         moved_to: Option<Zip>,
     },
-    /// `Op::Settle` in the shard of the id.
+    /// `Operation::Settle` in the shard of the id.
     Settle {
         /// The revision of the completed decision.
         revision: Revision,
     },
     /// The verdict is final and can be returned to the caller. The driver should later send
-    /// `Op::Settle` to release the held body, and may ignore its result. Otherwise the sweeper
-    /// settles the register.
+    /// `Operation::Settle` to release the held body, and may ignore its result. Otherwise the
+    /// sweeper settles the register.
     Release {
         /// The final verdict.
         verdict: Verdict,
@@ -132,19 +130,25 @@ pub enum Answer {
 
 impl Answer {
     /// Converts an operation's outcome. Returns `None` if it is not the result of any step.
-    pub fn from_outcome(outcome: OpOutcome) -> Option<Answer> {
-        match outcome {
-            OpOutcome::Admitted(admitted) => Some(Answer::Admitted(admitted)),
-            OpOutcome::Written(written) => Some(Answer::Written(written)),
-            OpOutcome::Erased => Some(Answer::Erased),
-            OpOutcome::Settled(settled) => Some(Answer::Settled(settled)),
-            OpOutcome::Delivered { label, verdict } => Some(Answer::Delivered { label, verdict }),
-            OpOutcome::Swept { .. }
-            | OpOutcome::Noted
-            | OpOutcome::WrongShard
-            | OpOutcome::QuarantineFull
-            | OpOutcome::Offset(_) => None,
-        }
+    pub fn from_outcome(outcome: Outcome) -> Option<Answer> {
+        Some(match outcome {
+            Outcome::Admitted(admitted) => Answer::Admitted(admitted),
+            Outcome::Delivered { label, verdict } => Answer::Delivered { label, verdict },
+            // These end the coordination without an effect. Its driver reports the exact reason.
+            Outcome::Protected { revision, .. } => Answer::Admitted(Admitted::refused(revision)),
+            Outcome::LostToFuture { .. } => Answer::Admitted(Admitted::too_old()),
+            Outcome::Written(written) => Answer::Written(written),
+            Outcome::Erased => Answer::Erased,
+            Outcome::Settled(settled) => Answer::Settled(settled),
+            Outcome::BodyNeeded
+            | Outcome::Reported
+            | Outcome::Swept { .. }
+            | Outcome::Migrated { .. }
+            | Outcome::Offset(_)
+            | Outcome::Noted
+            | Outcome::QuarantineFull
+            | Outcome::WrongShard => return None,
+        })
     }
 }
 
@@ -227,10 +231,9 @@ impl Work {
 }
 
 impl Coordination {
-    /// Starts a delivery.
+    /// Starts a delivery without a tag.
     pub fn new(admission: Admission) -> Coordination {
-        let (admission, tag) = unpack(admission);
-        Coordination::tagged(admission, tag)
+        Coordination::tagged(admission, None)
     }
 
     /// Starts a delivery. The tag applies only if the admission has a condition.
@@ -297,23 +300,15 @@ impl Coordination {
         }))
     }
 
-    /// Returns the current step, which stays the same until its result is supplied.
-    pub fn next(&self) -> Step {
-        match self.step() {
-            Step::Admit(admission) => Step::Admit(pack(admission, self.tag())),
-            step => step,
-        }
-    }
-
     /// Returns the tag of the current step, if that is a conditional admission.
     #[doc(hidden)]
     pub fn tag(&self) -> Option<Tag> {
         self.unproven.map(Tag::Key).or(self.tag).filter(|_| self.stage == Stage::Admit)
     }
 
-    /// Like [`Coordination::next`], for a driver that sends the [tag](Coordination::tag) itself.
-    #[doc(hidden)]
-    pub fn step(&self) -> Step {
+    /// Returns the current step, which stays the same until its result is supplied. An admission
+    /// must be sent with its [tag](Coordination::tag).
+    pub fn next(&self) -> Step {
         match &self.stage {
             Stage::Admit => Step::Admit(self.next_admission()),
             Stage::CheckWinner { zip, .. } => Step::CheckRow { zip: *zip },

@@ -5,7 +5,7 @@
 //! 1. [`id`], [`zip`], [`slot`]: identifiers and hash partitioning.
 //! 2. [`register`], [`version`], [`row`]: conflict resolution for a listing and its rows.
 //! 3. `command`: everything that a shard can be asked to do. `command_codec`, [`codec`]: its bytes.
-//!    [`op`]: lists of operations, and the released types of operations and their results.
+//!    [`op`]: lists of operations.
 //! 4. [`coordination`], [`read_by_id`], [`conditional`]: the write and read protocols.
 //!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
 //!    `correction`: the recovery from clocks that were wrong together.
@@ -21,7 +21,6 @@
 //!    and trace context. [`status`]: the JSON status of the cluster and its consumer groups.
 //! 10. [`backoff`]: retry delays.
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
-//! 12. `released`: adapters between the store's types and those of earlier releases.
 
 pub mod agreement;
 pub mod backoff;
@@ -57,7 +56,6 @@ pub mod problem;
 pub mod read_by_id;
 pub mod records;
 pub mod register;
-mod released;
 pub mod repair;
 pub mod replication;
 pub mod row;

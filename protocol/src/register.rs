@@ -28,12 +28,13 @@
 //! - Once a deleted listing's register is collected, messages older than the retention period are
 //!   rejected, so they cannot resurrect it.
 
-pub mod state;
-
 use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
 
+use crate::command::{Condition, Tag};
+use crate::conditional::WriteKey;
+use crate::planted::OrderingBug;
 pub use crate::version::Version;
 use crate::{Revision, TimeMs, Zip};
 
@@ -117,30 +118,6 @@ pub struct Context {
     pub register_horizon: TimeMs,
 }
 
-/// The state of one listing ID, as readers see it. The default value represents an unknown ID.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Register {
-    /// Greatest upsert.
-    pub upsert: Option<Upsert>,
-    /// Greatest delete.
-    pub delete: Option<TimeMs>,
-    /// Whether the listing exists. This is derived, but is stored because the settings may change.
-    pub alive: bool,
-    /// The listing's current ZIP, or its last ZIP if it is deleted.
-    pub zip: Option<Zip>,
-    /// Revision of the last decision.
-    pub revision: Revision,
-    /// The revision of the last deletion. Readers ignore rows at or below it.
-    pub died: Revision,
-    /// ZIPs that may still hold a row and must be erased.
-    pub old: BTreeSet<Zip>,
-    /// Identifies the last conditional write, so that its retry is recognised. This is the write's
-    /// key or, for a delete without one, the revision that it consumed.
-    pub matched: Revision,
-    /// Whether a body is stored with the register until it is settled.
-    pub held: bool,
-}
-
 /// The outcome reported to the user. Callers must act on the [`Decision`], never on the label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Label {
@@ -201,12 +178,12 @@ pub struct Admitted {
     /// The outcome to report.
     pub label: Label,
     /// The reason to flag the ID for review, if any.
-    pub suspect: Option<Suspicion>,
+    pub suspect: Option<SuspectReason>,
 }
 
 /// The reason an ID is on the suspects list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
-pub enum Suspicion {
+pub enum SuspectReason {
     /// The upsert follows the delete by the queue's clock but precedes it by the MLS provider's.
     ModifiedBeforeDelete,
     /// `modified` was ahead of `sent` by more than the allowed skew and was clamped, or a wrong
@@ -217,6 +194,12 @@ pub enum Suspicion {
     /// An upsert was sent after the delete, but the listing is deleted: the winning upsert has a
     /// later `modified` and was sent before the delete.
     Outranked,
+    /// A version lacks much of what an older one had.
+    PartialRecord,
+    /// Two versions describe different homes.
+    KeyConflict,
+    /// Its rows and its register differed, and its right state is lost or unknown.
+    Diverged,
 }
 
 /// Returns whether the greatest upsert wins over the greatest delete. The delete wins ties.
@@ -242,4 +225,339 @@ pub enum Settled {
     Done,
     /// A newer decision exists, so the message must be admitted again.
     NotCurrent,
+}
+
+/// The state of one listing ID. The default value represents an unknown ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Register {
+    /// Greatest upsert.
+    pub upsert: Option<Upsert>,
+    /// Greatest delete.
+    pub delete: Option<TimeMs>,
+    /// Whether the listing exists. This is derived, but is stored because the settings may change.
+    pub alive: bool,
+    /// The listing's current ZIP, or its last ZIP if it is deleted.
+    pub zip: Option<Zip>,
+    /// Revision of the last decision.
+    pub revision: Revision,
+    /// The revision of the last deletion. Readers ignore rows at or below it.
+    pub died: Revision,
+    /// ZIPs that may still hold a row and must be erased.
+    pub old: BTreeSet<Zip>,
+    /// Identifies the last conditional write, so that its retry is recognised.
+    pub matched: Option<Matched>,
+    /// Whether a body is stored with the register until it is settled.
+    pub held: bool,
+}
+
+/// What identifies an accepted conditional write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Matched {
+    /// The write's key.
+    Key(WriteKey),
+    /// The condition of a delete that had no key.
+    Consumed(Revision),
+}
+
+impl Register {
+    /// Merges a message into the register and returns the decision. The register is unchanged if
+    /// the result is [`Decision::TooOld`] or [`Decision::PreconditionFailed`].
+    pub fn admit(&mut self, admission: Admission, tag: Option<Tag>, context: &Context) -> Admitted {
+        // A tagged message does not come from the queue, so it has no age.
+        if self.is_unknown() && tag.is_none() && admission.queued_at < context.register_horizon {
+            return Admitted::too_old();
+        }
+        let (mut message, clamped) = clamp(admission.message, context.skew_ms);
+        let mut is_repeat = false;
+        if let Some(expected) = admission.if_match {
+            is_repeat = self.is_retry(&message, expected, tag);
+            if !is_repeat {
+                let Some(raised) = self.accept(message, expected, tag, context.skew_ms) else {
+                    return Admitted::refused(self.revision);
+                };
+                message = raised;
+            }
+        }
+        if self.is_unknown() {
+            self.revision = context.shard_floor;
+        }
+        let joined = self.join(message, context);
+        let label = match is_repeat {
+            // The first attempt's timestamps were raised, so the retry would otherwise look stale.
+            true => Label::Duplicate,
+            false => self.label(&message, &joined),
+        };
+        let suspect = match clamped && label != Label::Duplicate {
+            true => Some(SuspectReason::ModifiedAhead),
+            false => self.suspicion(&message, &joined, context.skew_ms),
+        };
+        let decision = self.decide(message, joined, context, &admission);
+        Admitted { decision, label, suspect }
+    }
+
+    /// Clears the pending erasures and held body, unless a newer decision has superseded
+    /// `revision`.
+    pub fn settle(&mut self, revision: Revision) -> Settled {
+        if self.revision != revision {
+            return Settled::NotCurrent;
+        }
+        self.old.clear();
+        self.held = false;
+        Settled::Done
+    }
+
+    /// Returns whether no message has been recorded for the ID.
+    pub fn is_unknown(&self) -> bool {
+        self.upsert.is_none() && self.delete.is_none()
+    }
+
+    /// Returns whether the register has pending erasures or a held body.
+    pub fn is_unsettled(&self) -> bool {
+        self.held || !self.old.is_empty()
+    }
+
+    fn decide(
+        &mut self,
+        message: Message,
+        joined: Joined,
+        context: &Context,
+        admission: &Admission,
+    ) -> Decision {
+        let Admission { floor, keep_body, .. } = *admission;
+        let fresh = self.revision.next().max(Revision::at(context.clock)).max(floor);
+        if joined.changed {
+            self.revision = fresh.max(context.shard_floor);
+            if let (true, Some(zip)) = (self.alive, self.zip) {
+                self.old.insert(zip);
+            }
+            match joined.upsert {
+                Some(upsert) if joined.alive => self.zip = Some(upsert.zip),
+                _ => self.died = self.revision,
+            }
+            // A body held for an older decision is obsolete.
+            self.held = false;
+        }
+        self.upsert = joined.upsert;
+        self.delete = joined.delete;
+        self.alive = joined.alive;
+        if let (true, Some(zip)) = (self.alive, self.zip) {
+            self.old.remove(&zip);
+        }
+        let mine = self.alive && is_body_of(&message, self.upsert);
+        if mine || (!self.alive && !self.old.is_empty()) {
+            let is_renewed = !joined.changed && self.revision < floor;
+            if is_renewed {
+                self.revision = fresh;
+            }
+            self.held |= mine && keep_body && (joined.changed || is_renewed);
+            return Decision::Do {
+                revision: self.revision,
+                target: if self.alive { self.zip } else { None },
+                erase: self.old.iter().copied().collect(),
+                settle: self.is_unsettled(),
+            };
+        }
+        let revision = self.revision;
+        match (self.alive, self.zip) {
+            (true, Some(zip)) if self.old.is_empty() => Decision::CheckRow { zip, revision },
+            (true, Some(_) | None) => Decision::Busy,
+            (false, _) => Decision::Settled { revision },
+        }
+    }
+
+    fn join(&self, message: Message, context: &Context) -> Joined {
+        let (upsert, delete) = match message {
+            Message::Upsert(m) => match self.upsert {
+                Some(u) if u.version >= m.version => (Some(u), self.delete),
+                _ => (Some(m), self.delete),
+            },
+            Message::Delete { sent } => (self.upsert, self.delete.max(Some(sent))),
+        };
+        // Only a message that carries the body can revive a listing, even after a settings change.
+        let alive =
+            is_alive(upsert, delete, context) && (self.alive || is_body_of(&message, upsert));
+        let same_body = upsert.map(|u| u.version.digest) == self.upsert.map(|u| u.version.digest);
+        let changed = alive != self.alive || (alive && !same_body);
+        Joined { upsert, delete, alive, changed }
+    }
+
+    fn label(&self, message: &Message, joined: &Joined) -> Label {
+        match message {
+            Message::Delete { sent } => match self.delete {
+                Some(known) if known == *sent => Label::Duplicate,
+                Some(known) if known > *sent => Label::Stale,
+                _ if joined.alive => Label::Stale,
+                _ => Label::Applied,
+            },
+            Message::Upsert(m) => {
+                let known = self.upsert.map(|u| u.version);
+                let same = known.is_some_and(|v| v.digest == m.version.digest);
+                let won = joined.upsert.map(|u| u.version) == Some(m.version);
+                let outlives = Some(m.version.sent) > joined.delete;
+                match (same, won) {
+                    (true, _) if known == Some(m.version) => Label::Duplicate,
+                    (true, false) => Label::Duplicate,
+                    (true, true) if self.alive && joined.alive => Label::Unchanged,
+                    (_, true) if joined.alive => Label::Applied,
+                    (false, false) if joined.alive => Label::Stale,
+                    // This upsert, or the one that it replaces, is newer than the delete by only
+                    // one clock.
+                    (_, won) if outlives || (won && self.alive) => Label::Suspect,
+                    (_, true) | (false, false) => Label::Stale,
+                }
+            }
+        }
+    }
+
+    /// Returns the reason to flag the ID, if any. Whichever message produces an inconsistent state
+    /// detects it, so detection does not depend on message order.
+    fn suspicion(&self, message: &Message, joined: &Joined, skew_ms: u64) -> Option<SuspectReason> {
+        let deleted = joined.delete?;
+        let upsert = joined.upsert?.version;
+        if self.upsert == joined.upsert && self.delete == joined.delete {
+            let late = match message {
+                Message::Upsert(m) => m.version != upsert && m.version.sent > deleted,
+                Message::Delete { .. } => false,
+            };
+            return (late && !joined.alive).then_some(SuspectReason::Outranked);
+        }
+        if upsert.sent > deleted && upsert.modified.0 < deleted.0.saturating_sub(skew_ms) {
+            return Some(SuspectReason::ModifiedBeforeDelete);
+        }
+        let killed_by_upsert = self.alive && !joined.alive && self.delete == joined.delete;
+        killed_by_upsert.then_some(SuspectReason::Outranked)
+    }
+
+    /// Returns whether a precondition holds.
+    fn meets(&self, expected: Revision) -> bool {
+        match Condition::from_if_match(expected) {
+            Condition::Absent => !self.alive,
+            Condition::Present => self.alive,
+            Condition::Revision(revision) => self.alive && self.revision == revision,
+            Condition::Unchanged => false,
+        }
+    }
+
+    /// Returns whether a conditional message was already applied, in which case its precondition is
+    /// skipped.
+    fn is_retry(&self, message: &Message, expected: Revision, tag: Option<Tag>) -> bool {
+        match tag {
+            Some(Tag::Key(key)) if !OrderingBug::AnyRepeat.is_planted_for_test() => {
+                self.matched == Some(Matched::Key(key))
+            }
+            Some(Tag::Reorder) => false,
+            Some(Tag::Key(_)) | None => self.is_repeat_of(message, expected),
+        }
+    }
+
+    /// Checks a precondition, and returns the message with timestamps that supersede the current
+    /// state.
+    fn accept(
+        &mut self,
+        message: Message,
+        expected: Revision,
+        tag: Option<Tag>,
+        skew_ms: u64,
+    ) -> Option<Message> {
+        if tag == Some(Tag::Reorder) {
+            let is_current = !self.is_unknown() && self.revision == expected;
+            return is_current.then(|| self.reordered(message));
+        }
+        let raised = self.meets(expected).then(|| self.raise(message, expected, skew_ms))?;
+        if let Some(Tag::Key(key)) = tag {
+            self.matched = Some(Matched::Key(key));
+        }
+        Some(raised)
+    }
+
+    /// Returns the message as if it had been sent after all that the register has seen.
+    fn reordered(&self, message: Message) -> Message {
+        let sent = self.sent_after_all(&message);
+        let Message::Upsert(mut m) = message else { return Message::Delete { sent } };
+        // A listing without a modification time uses its send time for both.
+        if m.version.modified == m.version.sent {
+            m.version.modified = sent;
+        }
+        m.version.sent = sent;
+        Message::Upsert(m)
+    }
+
+    fn sent_after_all(&self, message: &Message) -> TimeMs {
+        let latest = self.upsert.map(|u| u.version.sent).max(self.delete);
+        message.sent().max(TimeMs(latest.map_or(0, |latest| latest.0.saturating_add(1))))
+    }
+
+    /// Recognises the retry of a write without a key by its content, which cannot tell it from an
+    /// identical write by another client.
+    ///
+    /// `Absent` and `Present` do not identify a single write. For those, a retry is
+    /// distinguished from a new identical write by carrying the first attempt's `sent`.
+    fn is_repeat_of(&self, message: &Message, expected: Revision) -> bool {
+        let is_open =
+            matches!(Condition::from_if_match(expected), Condition::Absent | Condition::Present);
+        match message {
+            Message::Upsert(m) => {
+                let taken = self.upsert.map(|u| u.version.sent);
+                let is_same = self.alive && is_body_of(message, self.upsert);
+                is_same && (!is_open || Some(m.version.sent) <= taken)
+            }
+            Message::Delete { sent } => {
+                let consumed = self.matched == Some(Matched::Consumed(expected));
+                let is_retry = !is_open || Some(*sent) <= self.delete;
+                self.delete == Some(*sent) || (!self.alive && consumed && is_retry)
+            }
+        }
+    }
+
+    /// Raises an accepted conditional message's timestamps so that it supersedes the current state.
+    fn raise(&mut self, message: Message, expected: Revision, skew_ms: u64) -> Message {
+        let upsert = self.upsert.map(|u| u.version);
+        let sent = self.sent_after_all(&message);
+        match message {
+            Message::Delete { .. } => {
+                self.matched = Some(Matched::Consumed(expected));
+                Message::Delete { sent }
+            }
+            Message::Upsert(mut m) => {
+                let replaced = upsert.map_or(TimeMs(0), |v| v.modified);
+                let credible = TimeMs(self.delete.map_or(0, |d| d.0.saturating_sub(skew_ms)));
+                m.version.modified = m.version.modified.max(replaced).max(credible);
+                m.version.sent = sent;
+                Message::Upsert(m)
+            }
+        }
+    }
+}
+
+/// The result of merging a message, before the register is updated.
+struct Joined {
+    upsert: Option<Upsert>,
+    delete: Option<TimeMs>,
+    alive: bool,
+    changed: bool,
+}
+
+/// Returns whether the message carries the same body as `upsert`, possibly with a different `sent`.
+/// The digest covers the ZIP, `modified` and body, so either copy may write the row.
+fn is_body_of(message: &Message, upsert: Option<Upsert>) -> bool {
+    match message {
+        Message::Upsert(m) => upsert.is_some_and(|u| u.version.digest == m.version.digest),
+        Message::Delete { .. } => false,
+    }
+}
+
+impl Admitted {
+    /// Returns the result of a failed precondition in a register at `revision`.
+    pub(crate) fn refused(revision: Revision) -> Admitted {
+        Admitted::plain(Decision::PreconditionFailed { revision }, Label::Stale)
+    }
+
+    /// Returns the result of a message that its sender must quarantine.
+    pub(crate) fn too_old() -> Admitted {
+        Admitted::plain(Decision::TooOld, Label::Stale)
+    }
+
+    fn plain(decision: Decision, label: Label) -> Admitted {
+        Admitted { decision, label, suspect: None }
+    }
 }

@@ -9,8 +9,8 @@ pub use crate::command::Repair;
 /// Maximum commands per request.
 pub const REPAIRS_MAX: usize = 512;
 
-/// `POST /rpc/repair`: applies commands and returns a [`Proposed`](crate::rpc::Proposed). Sent to
-/// the shard's leader.
+/// `POST /rpc/repair`: applies commands and returns a [`Response`](crate::command::Response).
+/// Sent to the shard's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ProposeRepairs {
     /// The shard.

@@ -7,8 +7,7 @@ use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::ExpectedSlots;
 use crate::map::{ClusterId, ShardMap};
-use crate::op::OpOutcome;
-use crate::register::Suspicion;
+use crate::register::SuspectReason;
 use crate::row::Row;
 use crate::{NodeId, ReplicaId, Revision, Seq, ShardId, TimeMs, Zip};
 
@@ -114,13 +113,6 @@ pub struct Propose<'a> {
     pub count: u32,
     /// An encoded [`crate::op::OpList`].
     pub ops: &'a [u8],
-}
-
-/// The response to [`Propose`].
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Proposed {
-    /// One outcome per operation, in request order.
-    pub outcomes: Vec<OpOutcome>,
 }
 
 /// `POST /rpc/registers`: reads the registers of the given IDs.
@@ -285,11 +277,11 @@ pub enum ListKind {
 
 /// The response to [`List`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Listed {
+pub enum ListPage {
     /// Message id and record.
     Quarantine(Vec<(String, QuarantineRecord)>),
     /// The listing ID, reason and detection time of each suspect.
-    Suspects(Vec<(String, Suspicion, TimeMs)>),
+    Suspects(Vec<(String, SuspectReason, TimeMs)>),
 }
 
 /// `POST /rpc/map`: returns the node's shard map, optionally waiting for it to change.

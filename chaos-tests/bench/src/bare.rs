@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use platbook_chaos_tests::operator::now_ms;
-use platbook_engine::command;
 use platbook_engine::log::{LogConfig, OsFiles, Record, SharedLog};
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
+use platbook_protocol::command::{Header, Operation};
 use platbook_protocol::frame::{Compressor, Dictionary, train_dictionary};
-use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, Op, OpList, Stamp};
+use platbook_protocol::history::Era;
+use platbook_protocol::level::Level;
+use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, OpList, Stamp};
 use platbook_protocol::register::Recreate;
 use platbook_protocol::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip};
 use tokio::sync::oneshot;
@@ -92,6 +94,7 @@ fn entries(
         recreate: Recreate::BothClocks,
         tombstone_retention_ms: 1 << 32,
     };
+    let header = Header { level: Level::FIRST, stamp, marker_retention_ms: 0, era: Era::default() };
     let mut lists: Vec<OpList> = slots.iter().map(|_| OpList::default()).collect();
     let mut entries: Vec<Vec<Bytes>> = slots.iter().map(|_| Vec::new()).collect();
     for (listing, frame) in listings.iter().zip(frames) {
@@ -104,17 +107,17 @@ fn entries(
         let body = Body { summary: &[0; SUMMARY_BYTES], frame };
         let revision = Revision::at(stamp.clock);
         let (id, digest) = (listing.id.as_str(), Digest([0; 16]));
-        lists[shard].push(&Op::Write { id, zip, revision, digest, body });
+        lists[shard].push(&Operation::Write { id, zip, revision, digest, body, cause: None });
         let is_full = lists[shard].count() == BATCH_OPS_MAX
             || lists[shard].bytes().len() + frame.len() > BATCH_BYTES_MAX;
         if is_full {
             let list = std::mem::take(&mut lists[shard]);
-            entries[shard].push(command::ops(stamp, &[list.bytes()]));
+            entries[shard].push(header.encode_batch(&[list.bytes()]));
         }
     }
     for (list, entries) in lists.into_iter().zip(&mut entries) {
         if list.count() > 0 {
-            entries.push(command::ops(stamp, &[list.bytes()]));
+            entries.push(header.encode_batch(&[list.bytes()]));
         }
     }
     Ok(entries.into_iter().map(Arc::from).collect())
@@ -156,7 +159,7 @@ impl Replica {
             synced.await.map_err(|_| anyhow!("the log writer stopped"))??;
             let position = Position { term: TERM, index };
             let entry = Entry { position, body: EntryBody::Command(payload.clone()) };
-            tokio::task::block_in_place(|| store.apply(vec![entry]))?;
+            tokio::task::block_in_place(|| store.apply(&[entry]))?;
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ fn join(shard: ShardId, record: &Record, stored: EffectsRecord) -> Result<Vec<Ev
     let index = record.index;
     let unreadable = |source| StoreError::Entry { shard, index, source };
     let mismatch = || FollowError::Mismatch { shard, index };
-    let batch = Command::decode_batch(&record.payload).map_err(CommandError::of);
+    let batch = Command::decode_batch(&record.payload).map_err(CommandError::Decode);
     let (header, ops) = batch.map_err(unreadable)?.ok_or_else(mismatch)?;
     let (clock, rule) = (stored.clock, Rule::of(&header.stamp));
     let mut ops = ops.zip(0u32..);

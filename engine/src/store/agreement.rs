@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use platbook_protocol::agreement::Tenure;
 use platbook_protocol::agreement::calls::ComparisonCursor;
 use platbook_protocol::late::Received;
-use platbook_protocol::register::state::RegisterState;
+use platbook_protocol::register::Register;
 use platbook_protocol::row::Row;
 use platbook_protocol::{Slot, TimeMs, Zip, codec};
 
@@ -120,7 +120,7 @@ impl ComparisonPage {
             }
             Key::Register(id) => {
                 let record = RegisterRecord::decode(value).map_err(|source| key.corrupt(source))?;
-                let RegisterState { alive, upsert, revision, .. } = record.register;
+                let Register { alive, upsert, revision, .. } = record.register;
                 if let Some(upsert) = upsert.filter(|_| alive) {
                     let row = Row::Live { revision, digest: upsert.version.digest };
                     self.expected.push((id.to_string(), upsert.zip, row));
@@ -136,7 +136,7 @@ impl ComparisonPage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expectation {
     /// The register, which is the default for an unknown ID.
-    pub register: RegisterState,
+    pub register: Register,
     /// Whether its row is known to be missing.
     pub is_half_written: bool,
     /// Every ZIP in which the listing is known to have been.
@@ -163,7 +163,7 @@ pub fn unsettled_register(
         return Ok(None);
     };
     let held = read_at(&snapshot, &Key::Held(id), |value| decode_held(value).map(HeldBody::from))?;
-    let register = record.register.into_released();
+    let register = record.register;
     let unsettled = Unsettled { since: record.touched, id: id.to_string(), register, held };
     Ok(Some((store.deciding_message(id)?, unsettled)))
 }

@@ -109,7 +109,7 @@ impl Inspection {
                 rows.push((zip, row));
             }
         }
-        Ok(Some(InspectedId { register: register.into_released(), touched, rows }))
+        Ok(Some(InspectedId { register, touched, rows }))
     }
 }
 

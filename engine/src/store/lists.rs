@@ -1,11 +1,9 @@
 //! Lists quarantined messages, suspects and unsettled registers for administrators and the sweeper.
 
 use platbook_protocol::op::Body;
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Register, Suspicion};
+use platbook_protocol::register::{Register, SuspectReason};
 use platbook_protocol::rpc::QuarantineRecord;
 use platbook_protocol::rpc::lookup::Winners;
-use platbook_protocol::vetting::suspects::{Standing, SuspectReason};
 use platbook_protocol::{Slot, TimeMs};
 
 use super::db::Access;
@@ -39,40 +37,17 @@ pub struct HeldBody {
     pub frame: Vec<u8>,
 }
 
-/// Returns the winning messages of a listing ID and its entry among the suspects.
-pub fn standing(store: &ShardStore, id: &str) -> Result<Standing, StoreError> {
-    let snapshot = store.inner.db().snapshot();
-    let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
-    let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
-    let RegisterState { upsert, delete, alive, zip, revision, .. } =
-        record.unwrap_or_default().register;
-    let suspect = suspect.map(|record| (record.suspicion, record.noticed));
-    // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
-    Ok(Standing { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
-}
-
-/// Returns the suspects after `after` in key order, except those for which `select` gives `None`.
-pub fn suspects<T>(
-    store: &ShardStore,
-    after: Option<&str>,
-    limit: usize,
-    select: fn(SuspectReason) -> Option<T>,
-) -> Result<Vec<(String, T, TimeMs)>, StoreError> {
-    store.slot_list(SlotList::Suspects, after.map(Key::Suspect), limit, |key, value| match key {
-        Key::Suspect(id) => {
-            let record = SuspectRecord::decode(value)?;
-            Ok(select(record.suspicion).map(|why| (id.to_string(), why, record.noticed)))
-        }
-        _ => Ok(None),
-    })
-}
-
 impl ShardStore {
-    /// Returns the winning messages of a listing ID, and any doubt about their order.
+    /// Returns the winning messages of a listing ID and its entry among the suspects.
     pub fn winners(&self, id: &str) -> Result<Winners, StoreError> {
-        let Standing { upsert, delete, alive, revision, suspect } = standing(self, id)?;
-        let suspect = suspect.and_then(|(why, noticed)| Some((why.of_order()?, noticed)));
-        Ok(Winners { upsert, delete, alive, revision, suspect })
+        let snapshot = self.inner.db().snapshot();
+        let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
+        let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
+        let Register { upsert, delete, alive, zip, revision, .. } =
+            record.unwrap_or_default().register;
+        let suspect = suspect.map(|record| (record.suspicion, record.noticed));
+        // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
+        Ok(Winners { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
     }
 
     /// Returns one quarantined message.
@@ -94,13 +69,18 @@ impl ShardStore {
     }
 
     /// Returns the suspects after `after` in key order, each with its reason and detection time.
-    /// It omits those whose content is in doubt, rather than their order.
     pub fn suspects(
         &self,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<(String, Suspicion, TimeMs)>, StoreError> {
-        suspects(self, after, limit, SuspectReason::of_order)
+    ) -> Result<Vec<(String, SuspectReason, TimeMs)>, StoreError> {
+        self.slot_list(SlotList::Suspects, after.map(Key::Suspect), limit, |key, value| match key {
+            Key::Suspect(id) => {
+                let record = SuspectRecord::decode(value)?;
+                Ok(Some((id.to_string(), record.suspicion, record.noticed)))
+            }
+            _ => Ok(None),
+        })
     }
 
     /// Returns registers that have been unsettled since before `before`, oldest first. `after` is
@@ -141,7 +121,7 @@ impl ShardStore {
                     decode_held(value).map(HeldBody::from)
                 })?;
                 held_bytes += held.as_ref().map_or(0, |held| held.summary.len() + held.frame.len());
-                let register = record.unwrap_or_default().register.into_released();
+                let register = record.unwrap_or_default().register;
                 found.push(Unsettled { since: touched, id: id.to_string(), register, held });
             }
             cursor.advance()?;

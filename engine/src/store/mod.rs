@@ -47,7 +47,6 @@ pub mod ordering_cache;
 mod phase;
 mod prefetch;
 mod ranges;
-pub mod reply;
 mod salvage;
 mod scan;
 mod scrub;
@@ -64,8 +63,7 @@ mod value;
 mod working_set;
 
 use bytes::Bytes;
-use platbook_protocol::command::Command;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::command::{Command, Outcome};
 use platbook_protocol::{Revision, Seq, TimeMs};
 
 pub use apply::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
@@ -128,11 +126,11 @@ pub enum EntryBody {
 
 /// The result of applying an [`Entry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Applied {
+pub enum Reply {
     /// The result of a blank or membership entry.
     Blank,
-    /// One outcome per operation.
-    Ops(Vec<OpOutcome>),
+    /// One outcome for each operation or repair.
+    Outcomes(Vec<Outcome>),
     /// The result of a system command.
     System(Box<SystemAnswer>),
     /// The result of a split: `true` if this entry performed it, `false` if it was a duplicate.

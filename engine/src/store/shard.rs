@@ -26,13 +26,12 @@ use super::key::{self, Key};
 use super::layout::LayoutError;
 use super::node::Shared;
 use super::prefetch::{Prefetcher, Reach};
-use super::reply::Reply;
 use super::value::map;
 use super::value::register::RegisterRecord;
 use super::value::row::{RowRecord, TotalsByZip, ZipTotals, decode_migration};
 use super::value::state::{Membership, State, decode_replica, encode_replica};
 use super::working_set::WorkingSet;
-use super::{Applied, AppliedState, Entry, Position};
+use super::{AppliedState, Entry, Position, Reply};
 use crate::error::StoreError;
 
 /// The state of one shard on this node. Cheap to clone.
@@ -317,13 +316,7 @@ impl ShardStore {
     /// # Errors
     ///
     /// A batch that fails to apply has no visible effect. After any error, the shard must stop.
-    pub fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Applied>, StoreError> {
-        Ok(self.execute(&entries)?.into_iter().map(Reply::into_released).collect())
-    }
-
-    /// Like [`ShardStore::apply`], with results that distinguish every outcome.
-    #[doc(hidden)]
-    pub fn execute(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
+    pub fn apply(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
         self.inner.write_alone(|| {
             let mut applied = Vec::with_capacity(entries.len());
             // A split changes the slots, so the entries after it need a new batch.
@@ -351,13 +344,7 @@ impl ShardStore {
 
     /// Applies entries without blocking, or fails with [`StoreError::WouldBlock`] and has no
     /// effect.
-    pub fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Applied>, StoreError> {
-        Ok(self.execute_at_once(entries)?.into_iter().map(Reply::into_released).collect())
-    }
-
-    /// Like [`ShardStore::apply_at_once`], with results that distinguish every outcome.
-    #[doc(hidden)]
-    pub fn execute_at_once(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
+    pub fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
         self.inner.apply_at_once(entries)
     }
 
@@ -376,7 +363,7 @@ impl ShardStore {
     pub fn deciding_message(&self, id: &str) -> Result<Option<Received>, StoreError> {
         let record = read(self.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
         Ok(record.and_then(|RegisterRecord { register, trail, .. }| {
-            Some(trail.date(Coordination::finishing(&register.into_released())?.message()))
+            Some(trail.date(Coordination::finishing(&register)?.message()))
         }))
     }
 
@@ -455,7 +442,7 @@ impl Lookup<'_> {
     /// As [`ShardStore::register`].
     pub fn register(&self, id: &str) -> Result<Option<Register>, StoreError> {
         let record = self.get(&Key::Register(id), RegisterRecord::decode)?;
-        Ok(record.map(|record| record.register.into_released()))
+        Ok(record.map(|record| record.register))
     }
 
     /// As [`ShardStore::row`].

@@ -20,13 +20,13 @@ use platbook_protocol::command::{Command, Split};
 use platbook_protocol::lineage::at_birth;
 use platbook_protocol::{ReplicaId, Seq, ShardId, Slot, SlotRange, TimeMs};
 
+use super::Reply;
 use super::apply::ApplyBatch;
 use super::command_sum::CommandSum;
 use super::contents::ledger::Ledger;
 use super::db::{Access, Batch, MayWait};
 use super::key::{self, Due, DueKind, Key, SlotList};
 use super::layout::LayoutError;
-use super::reply::Reply;
 use super::shard::Inner;
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, SplitState, State, encode_replica};

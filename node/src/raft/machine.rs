@@ -11,8 +11,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::error::StoreError;
 use platbook_engine::log::GroupLog;
-use platbook_engine::store::reply::Reply;
-use platbook_engine::store::{self, EntryBody, Installer, Position, ShardStore};
+use platbook_engine::store::{self, EntryBody, Installer, Position, Reply, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
 use platbook_server::panics::catch_panic;
@@ -96,13 +95,13 @@ impl Machine {
     /// Other batches run on the blocking pool.
     async fn apply_batch(&self, entries: Vec<store::Entry>) -> Result<Vec<Reply>, io::Error> {
         if entries.iter().map(command_bytes).sum::<usize>() <= AT_ONCE_BYTES_MAX {
-            match catch_panic(|| self.shard.execute_at_once(&entries)).ok_or_else(panicked)? {
+            match catch_panic(|| self.shard.apply_at_once(&entries)).ok_or_else(panicked)? {
                 Err(StoreError::WouldBlock) => {}
                 done => return done.map_err(io::Error::other),
             }
         }
         let shard = self.shard.clone();
-        let done = blocking(move || catch_panic(|| shard.execute(&entries))).await;
+        let done = blocking(move || catch_panic(|| shard.apply(&entries))).await;
         done.map_err(io::Error::other)?.ok_or_else(panicked)?.map_err(io::Error::other)
     }
 

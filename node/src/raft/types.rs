@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId;
-use platbook_engine::store::reply::Reply;
+use platbook_engine::store::Reply;
 use platbook_protocol::{NodeId, ReplicaId};
 
 openraft::declare_raft_types!(

@@ -146,6 +146,6 @@ fn replay(log: &GroupLog, store: &ShardStore) -> Result<(), Failure> {
             return Ok(());
         }
         let entries = records.into_iter().map(|record| wire::entry_of(record).map(engine_entry));
-        store.apply(entries.collect::<Result<_, _>>()?)?;
+        store.apply(&entries.collect::<Result<Vec<_>, _>>()?)?;
     }
 }

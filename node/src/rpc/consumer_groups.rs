@@ -10,6 +10,7 @@ use platbook_protocol::command::SystemOperation;
 use platbook_protocol::group::calls::{
     ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
 };
+use platbook_protocol::group::codec::OWNER_PARAMETER;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, is_identity};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome, is_name};
@@ -119,7 +120,7 @@ fn check(name: &str, change: &GroupChange) -> Result<(), RpcError> {
     } else if cursors.iter().any(|cursor| cursor.len() > CURSOR_BYTES_MAX) {
         "a cursor is too long"
     } else if matches!(change, GroupChange::Create { settings, .. }
-        if *settings != settings.without_owner())
+        if settings.query.iter().any(|(name, _)| name == OWNER_PARAMETER))
     {
         "the owner is not a setting"
     } else {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::error::StoreError;
-use platbook_engine::store::lists::suspects;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::command::{Operation, Operations, Response, level_of_operations};
@@ -12,10 +11,9 @@ use platbook_protocol::history::calls::{ProposeNamed, ZipEras};
 use platbook_protocol::op::{BATCH_OPS_MAX, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{
-    List, ListKind, Propose, ReadRegisters, ReadRows, ReadZipState, RegisterView, RowView,
-    RpcError, ZipState,
+    List, ListKind, ListPage, Propose, ReadRegisters, ReadRows, ReadZipState, RegisterView,
+    RowView, RpcError, ZipState,
 };
-use platbook_protocol::vetting::suspects::ListPage;
 use platbook_protocol::{ShardId, Slot, Zip};
 use platbook_server::blocking::blocking;
 
@@ -284,9 +282,7 @@ pub(super) async fn list(node: &Arc<Node>, body: Bytes) -> Result<ListPage, RpcE
             ListKind::Quarantine => {
                 shard.store().quarantined(after, limit).map(ListPage::Quarantine)
             }
-            ListKind::Suspects => {
-                suspects(shard.store(), after, limit, Some).map(ListPage::Suspects)
-            }
+            ListKind::Suspects => shard.store().suspects(after, limit).map(ListPage::Suspects),
         }
     })
     .await?;

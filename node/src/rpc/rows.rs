@@ -91,9 +91,11 @@ impl Rows {
 
 #[cfg(test)]
 mod tests {
-    use platbook_engine::command;
     use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
-    use platbook_protocol::op::{Body, Op, OpList, Stamp};
+    use platbook_protocol::command::{Header, Operation};
+    use platbook_protocol::history::Era;
+    use platbook_protocol::level::Level;
+    use platbook_protocol::op::{Body, OpList, Stamp};
     use platbook_protocol::register::Recreate;
     use platbook_protocol::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs};
 
@@ -105,13 +107,22 @@ mod tests {
     fn write(store: &ShardStore, index: u64, id: &str) {
         let (revision, body) = (Revision(index + 1), Body { summary: &[], frame: b"{}" });
         let mut ops = OpList::default();
-        ops.push(&Op::Write { id, zip: ZIP, revision, digest: Digest([index as u8; 16]), body });
+        ops.push(&Operation::Write {
+            id,
+            zip: ZIP,
+            revision,
+            digest: Digest([index as u8; 16]),
+            body,
+            cause: None,
+        });
         let recreate = Recreate::BothClocks;
         let stamp =
             Stamp { clock: TimeMs(1), skew_ms: 0, recreate, tombstone_retention_ms: u64::MAX };
-        let body = EntryBody::Command(command::ops(stamp, &[ops.bytes()]));
+        let header =
+            Header { level: Level::FIRST, stamp, marker_retention_ms: 0, era: Era::default() };
+        let body = EntryBody::Command(header.encode_batch(&[ops.bytes()]));
         let entry = Entry { position: Position { term: 1, index }, body };
-        store.apply(vec![entry]).expect("is applied");
+        store.apply(&[entry]).expect("is applied");
     }
 
     #[tokio::test(start_paused = true)]

@@ -27,7 +27,6 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use platbook_engine::store::ShardStore;
-use platbook_engine::store::lists::standing;
 use platbook_protocol::NodeId;
 use platbook_protocol::codec::{self, CodecError};
 use platbook_protocol::level::Levels;

@@ -27,8 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_engine::follow::events::Events;
-use platbook_engine::store::ShardStore;
-use platbook_engine::store::reply::Reply;
+use platbook_engine::store::{Reply, ShardStore};
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::command::{Command, Outcome, SystemOperation};
 use platbook_protocol::op::Stamp;

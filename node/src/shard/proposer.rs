@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_engine::store::reply::Reply;
+use platbook_engine::store::Reply;
 use platbook_protocol::command::{Header, Outcome};
 use platbook_protocol::history::Era;
 use platbook_protocol::level::Level;

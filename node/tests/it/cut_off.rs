@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::harness::{Cluster, admit, now_ms};
+use platbook_protocol::command::Response;
 use platbook_protocol::op::OpList;
-use platbook_protocol::rpc::{Consistency, Propose, Proposed, ReadZipState, ZipState};
+use platbook_protocol::rpc::{Consistency, Propose, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, Zip};
 
 const ZIP: Zip = Zip::Code(*b"98103");
@@ -39,7 +40,7 @@ async fn a_leader_without_a_quorum_serves_no_reads_or_writes() {
     ops.push(&admit("alone", ZIP, now_ms()));
     let (count, ops) = (ops.count() as u32, ops.bytes());
     let request = Propose { shard, deadline_ms: 1_000, count, ops };
-    let response: Result<Proposed, String> =
+    let response: Result<Response, String> =
         cluster.try_call(leader, "/rpc/propose", &request).await;
     assert!(response.is_err(), "a write that one of three nodes has: {response:?}");
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use platbook_protocol::command::Response;
 use platbook_protocol::op::OpList;
-use platbook_protocol::rpc::{Propose, Proposed};
+use platbook_protocol::rpc::Propose;
 use platbook_protocol::{NodeId, Zip};
 use serde_json::json;
 
@@ -37,7 +38,7 @@ async fn a_quiet_leader_stays_and_accepts_a_write_at_the_first_attempt() {
         let mut ops = OpList::default();
         ops.push(&admit("after", ZIP, now_ms()));
         let request = Propose { shard, deadline_ms: 5_000, count: 1, ops: ops.bytes() };
-        let response = cluster.try_call::<_, Proposed>(leader, "/rpc/propose", &request).await;
+        let response = cluster.try_call::<_, Response>(leader, "/rpc/propose", &request).await;
         assert!(response.is_ok(), "{response:?}");
     }
     cluster.stop_all().await;

@@ -1,6 +1,7 @@
 //! Deleted listings return their space without an administrator.
 
-use platbook_protocol::op::{Op, OpList};
+use platbook_protocol::command::Operation;
+use platbook_protocol::op::OpList;
 use platbook_protocol::{NodeId, Revision, TimeMs, Zip};
 
 use crate::harness::{Cluster, now_ms, write_op};
@@ -31,7 +32,13 @@ async fn tables_shrink_after_most_listings_are_deleted() {
 
     let mut ops = OpList::default();
     for id in &ids[5..] {
-        ops.push(&Op::Erase { id, zip: ZIP, revision: written.next(), moved_to: None });
+        ops.push(&Operation::Erase {
+            id,
+            zip: ZIP,
+            revision: written.next(),
+            moved_to: None,
+            cause: None,
+        });
     }
     cluster.propose(shard, &ops).await;
     cluster.until(NODE, FILE_BYTES, |bytes| bytes < 5e5).await;

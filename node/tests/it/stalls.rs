@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use platbook_node::{RaftObserver, Simulated};
+use platbook_protocol::command::Response;
 use platbook_protocol::op::OpList;
-use platbook_protocol::rpc::{
-    Clock, ClockAnswer, Consistency, Propose, Proposed, ReadZipState, ZipState,
-};
+use platbook_protocol::rpc::{Clock, ClockAnswer, Consistency, Propose, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, Zip};
 
 use crate::harness::{Cluster, TIMEOUT, admit, now_ms};
@@ -53,7 +52,7 @@ async fn a_leader_that_cannot_apply_hands_over_and_releases_its_callers() {
     let reads = async {
         while cluster.try_call::<_, ZipState>(leader, "/rpc/zip-state", &read).await.is_ok() {}
     };
-    let write = cluster.try_call::<_, Proposed>(leader, "/rpc/propose", &write);
+    let write = cluster.try_call::<_, Response>(leader, "/rpc/propose", &write);
     let released = tokio::time::timeout(TIMEOUT, async { tokio::join!(write, reads) }).await;
     let refusal = released.expect("both are released").0.expect_err("it is not applied here");
     assert!(refusal.contains("unknown") && refusal.contains("hung"), "it is committed: {refusal}");

@@ -24,7 +24,7 @@ pub mod realign;
 use bincode::{Decode, Encode};
 
 use crate::history::Era;
-use crate::register::state::RegisterState;
+use crate::register::Register;
 use crate::row::Row;
 use crate::rpc::RegisterView;
 use crate::{TimeMs, Zip};
@@ -68,10 +68,10 @@ pub fn is_stray(register: Option<&RegisterView>, zip: Zip, row: Row) -> bool {
     }
 }
 
-impl RegisterState {
+impl Register {
     /// Like [`is_stray`], but also compares the body of the current decision's row.
     pub fn contradicts(&self, zip: Zip, row: Row) -> bool {
-        let RegisterState { alive, revision, died, .. } = *self;
+        let Register { alive, revision, died, .. } = *self;
         let old = self.old.iter().copied().collect();
         let view = RegisterView { alive, zip: self.zip, revision, died, old };
         let is_current = row.is_live() && row.revision() == revision;

@@ -2,8 +2,7 @@
 
 use super::Tenure;
 use super::calls::Remedy;
-use crate::register::state::RegisterState;
-use crate::register::{Context, Upsert, Version, is_alive};
+use crate::register::{Context, Register, Upsert, Version, is_alive};
 use crate::row::Row;
 use crate::{Digest, Revision, TimeMs, Zip};
 
@@ -63,7 +62,7 @@ impl Survey<'_> {
     }
 }
 
-impl RegisterState {
+impl Register {
     /// Makes the register account for `rows`, which must include that of its own ZIP if there is
     /// one. Returns `None` if it already does.
     pub fn realign(

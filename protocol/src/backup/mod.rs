@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 pub use self::restore::{
     Rejection, Replay, RestoreBatch, RestorePoint, RestoreState, RestoreStatus, RestoredListing,
 };
-use crate::register::state::RegisterState;
 use crate::register::{Register, Upsert};
 use crate::rpc::QuarantineRecord;
 use crate::{Revision, ShardId, Slot, TimeMs};
@@ -39,14 +38,7 @@ pub struct SavedRegister {
 impl SavedRegister {
     /// Returns what a backup keeps of a register.
     #[doc(hidden)]
-    pub fn of(register: &RegisterState) -> SavedRegister {
-        let RegisterState { revision, alive, upsert, delete, .. } = *register;
-        SavedRegister { revision, alive, upsert, delete }
-    }
-}
-
-impl From<&Register> for SavedRegister {
-    fn from(register: &Register) -> SavedRegister {
+    pub fn of(register: &Register) -> SavedRegister {
         let Register { revision, alive, upsert, delete, .. } = *register;
         SavedRegister { revision, alive, upsert, delete }
     }

@@ -4,6 +4,7 @@
 //! `MigrateRows` depends on the entry's level, and four outcomes on the operation that they answer.
 //! A new meaning gets new bytes instead.
 
+mod base;
 pub(crate) mod entry;
 pub(crate) mod operation;
 pub(crate) mod outcome;

@@ -1,7 +1,6 @@
 //! The bytes of operations.
 //!
-//! The core of an operation is the released `Op`, whose first byte is 0 to 11. Later facts are in
-//! prefixes:
+//! An operation ends with its [`Base`], whose first byte is 0 to 11. Other facts are in prefixes:
 //!
 //! ```text
 //! [200][tag][admission]                              level 6; level 5 has it in the queue time
@@ -23,15 +22,15 @@
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
+use super::base::Base;
 use super::take;
 use crate::codec::{self, CodecError};
 use crate::command::{Carrier, Operation, Submission, Tag};
 use crate::conditional::WriteKey;
 use crate::late::{Dating, Purpose, Received};
 use crate::level::Level;
-use crate::op::{Op, OpList, next_encoded};
+use crate::op::{OpList, next_encoded};
 use crate::register::{Message, Upsert, Version};
-use crate::released::write_key::{admission_of, pack_op, unpack_op};
 use crate::vetting::sketch::Sketch;
 use crate::vetting::{Policy, Vetting};
 use crate::{Revision, TimeMs};
@@ -91,21 +90,30 @@ pub fn level_of_operations(mut list: &[u8]) -> Option<Level> {
     std::iter::from_fn(|| next_encoded(&mut list)?.ok()).filter_map(level_of).max()
 }
 
+impl OpList {
+    /// Appends one operation.
+    pub fn push(&mut self, operation: &Operation<'_>) {
+        Parts::of(*operation).push(self);
+    }
+}
+
 impl<'a> Operation<'a> {
     /// Appends the operation to `list`, in the encoding for a cluster at `level`.
     pub fn encode_into(self, list: &mut OpList, level: Level) {
         let mut parts = Parts::of(self);
-        if level < Level::KEY_FIELDS && parts.vetting.is_none() {
-            parts.op = pack_op(parts.op, parts.tag.take());
+        if level < Level::KEY_FIELDS
+            && parts.vetting.is_none()
+            && let Some(tag) = parts.tag.take()
+        {
+            parts.op.embed_tag(tag);
         }
         parts.push(list);
     }
 
-    /// Returns a list of this operation alone. It must have no [`Tag`], whose bytes depend on the
-    /// cluster's level.
+    /// Returns a list of this operation alone.
     pub fn encode(self) -> Bytes {
         let mut list = OpList::default();
-        self.encode_into(&mut list, Level::NEWEST);
+        list.push(&self);
         list.into_bytes().into()
     }
 
@@ -115,15 +123,10 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// Decodes one operation as the released type, which has no place for a dating or a sketch.
-pub(crate) fn decode_released(bytes: &[u8]) -> Result<Op<'_>, CodecError> {
-    Parts::decode(bytes).map(|parts| pack_op(parts.op, parts.tag))
-}
-
-/// An operation as it is stored: a core, and the facts of its prefixes.
+/// An operation as it is stored: a base, and the facts of its prefixes.
 #[derive(Clone, Copy)]
 struct Parts<'a> {
-    op: Op<'a>,
+    op: Base<'a>,
     tag: Option<Tag>,
     dating: Option<Dating>,
     vetting: Option<Vetting>,
@@ -137,20 +140,20 @@ enum StoredTag {
 }
 
 impl<'a> Parts<'a> {
-    fn plain(op: Op<'a>) -> Parts<'a> {
+    fn plain(op: Base<'a>) -> Parts<'a> {
         Parts { op, tag: None, dating: None, vetting: None, leeway_ms: None }
     }
 
-    fn dated(op: Op<'a>, received: Option<Received>, purpose: Purpose) -> Parts<'a> {
+    fn dated(op: Base<'a>, received: Option<Received>, purpose: Purpose) -> Parts<'a> {
         Parts { dating: received.map(|received| Dating { received, purpose }), ..Parts::plain(op) }
     }
 
     fn of(operation: Operation<'a>) -> Parts<'a> {
         let admit = |id, admission, body, is_delivery| {
             if is_delivery {
-                Op::Deliver { id, admission, body }
+                Base::Deliver { id, admission, body }
             } else {
-                Op::Admit { id, admission, body }
+                Base::Admit { id, admission, body }
             }
         };
         Parts::plain(match operation {
@@ -166,24 +169,26 @@ impl<'a> Parts<'a> {
                 return Parts { vetting: carrier.vetting, ..dated };
             }
             Operation::Write { id, zip, revision, digest, body, cause } => {
-                let op = Op::Write { id, zip, revision, digest, body };
+                let op = Base::Write { id, zip, revision, digest, body };
                 return Parts::dated(op, cause, Purpose::Ordinary);
             }
             Operation::Erase { id, zip, revision, moved_to, cause } => {
-                let op = Op::Erase { id, zip, revision, moved_to };
+                let op = Base::Erase { id, zip, revision, moved_to };
                 return Parts::dated(op, cause, Purpose::Ordinary);
             }
-            Operation::Settle { id, revision } => Op::Settle { id, revision },
-            Operation::Sweep { collect_max } => Op::Sweep { collect_max },
-            Operation::MigrateRows => Op::Sweep { collect_max: 0 },
-            Operation::Quarantine { message_id, record } => Op::Quarantine { message_id, record },
-            Operation::Unquarantine { message_id } => Op::Unquarantine { message_id },
-            Operation::ClearSuspect { id } => Op::ClearSuspect { id },
-            Operation::Claim { group, claim } => Op::Claim { group, claim },
+            Operation::Settle { id, revision } => Base::Settle { id, revision },
+            Operation::Sweep { collect_max } => Base::Sweep { collect_max },
+            Operation::MigrateRows => Base::Sweep { collect_max: 0 },
+            Operation::Quarantine { message_id, record } => Base::Quarantine { message_id, record },
+            Operation::Unquarantine { message_id } => Base::Unquarantine { message_id },
+            Operation::ClearSuspect { id } => Base::ClearSuspect { id },
+            Operation::Claim { group, claim } => Base::Claim { group, claim },
             Operation::Acknowledge { group, generation, position } => {
-                Op::Acknowledge { group, generation, position }
+                Base::Acknowledge { group, generation, position }
             }
-            Operation::ForgetOffset { group, generation } => Op::ForgetOffset { group, generation },
+            Operation::ForgetOffset { group, generation } => {
+                Base::ForgetOffset { group, generation }
+            }
         })
     }
 
@@ -191,8 +196,8 @@ impl<'a> Parts<'a> {
         let Parts { op, tag, dating, vetting, leeway_ms } = self;
         let cause = dating.map(|dating| dating.received);
         match op {
-            Op::Admit { id, admission, body } | Op::Deliver { id, admission, body } => {
-                let is_delivery = matches!(op, Op::Deliver { .. });
+            Base::Admit { id, admission, body } | Base::Deliver { id, admission, body } => {
+                let is_delivery = matches!(op, Base::Deliver { .. });
                 if let Some(Dating { received, purpose: Purpose::Report }) = dating {
                     let carrier = Carrier { admission, vetting, is_delivery };
                     return Operation::Report { id, received, body, carrier };
@@ -201,23 +206,27 @@ impl<'a> Parts<'a> {
                 let one = Submission { tag, dating, vetting, leeway_ms, ..plain };
                 if is_delivery { Operation::Deliver(one) } else { Operation::Admit(one) }
             }
-            Op::Write { id, zip, revision, digest, body } => {
+            Base::Write { id, zip, revision, digest, body } => {
                 Operation::Write { id, zip, revision, digest, body, cause }
             }
-            Op::Erase { id, zip, revision, moved_to } => {
+            Base::Erase { id, zip, revision, moved_to } => {
                 Operation::Erase { id, zip, revision, moved_to, cause }
             }
-            Op::Settle { id, revision } => Operation::Settle { id, revision },
-            Op::Sweep { collect_max: 0 } if level >= Level::ROW_METADATA => Operation::MigrateRows,
-            Op::Sweep { collect_max } => Operation::Sweep { collect_max },
-            Op::Quarantine { message_id, record } => Operation::Quarantine { message_id, record },
-            Op::Unquarantine { message_id } => Operation::Unquarantine { message_id },
-            Op::ClearSuspect { id } => Operation::ClearSuspect { id },
-            Op::Claim { group, claim } => Operation::Claim { group, claim },
-            Op::Acknowledge { group, generation, position } => {
+            Base::Settle { id, revision } => Operation::Settle { id, revision },
+            Base::Sweep { collect_max: 0 } if level >= Level::ROW_METADATA => {
+                Operation::MigrateRows
+            }
+            Base::Sweep { collect_max } => Operation::Sweep { collect_max },
+            Base::Quarantine { message_id, record } => Operation::Quarantine { message_id, record },
+            Base::Unquarantine { message_id } => Operation::Unquarantine { message_id },
+            Base::ClearSuspect { id } => Operation::ClearSuspect { id },
+            Base::Claim { group, claim } => Operation::Claim { group, claim },
+            Base::Acknowledge { group, generation, position } => {
                 Operation::Acknowledge { group, generation, position }
             }
-            Op::ForgetOffset { group, generation } => Operation::ForgetOffset { group, generation },
+            Base::ForgetOffset { group, generation } => {
+                Operation::ForgetOffset { group, generation }
+            }
         }
     }
 
@@ -231,7 +240,7 @@ impl<'a> Parts<'a> {
         assert!(tag.is_none() || dating.is_none(), "no encoding has both a tag and a dating");
         let Some(vetting) = vetting else { return self.push_unsketched(list) };
         let sketch = vetting.sketch.to_bytes();
-        if let Some(admission) = admission_of(&mut op)
+        if let Some(admission) = op.admission_mut()
             && vetting.policy == Policy::Check
             && admission.queued_at == admission.message.sent()
             && dating == Some(ordinary(Received::of(admission)))
@@ -268,7 +277,7 @@ impl<'a> Parts<'a> {
         };
         let ms = take(&mut rest).ok_or(CodecError::Truncated { bytes: bytes.len() })?;
         let mut parts = Parts::decode_sketched(rest)?;
-        if admission_of(&mut parts.op).is_none() {
+        if parts.op.admission_mut().is_none() {
             return Err(CodecError::Malformed { reason: "only an admission has a leeway".into() });
         }
         Ok(Parts { leeway_ms: Some(u64::from_le_bytes(ms)), ..parts })
@@ -293,7 +302,7 @@ impl<'a> Parts<'a> {
             CHECKED_AND_DATED => Parts::plain(codec::decode_borrowed(rest)?),
             _ => Parts::decode_unsketched(rest)?,
         };
-        let Some(admission) = admission_of(&mut parts.op) else {
+        let Some(admission) = parts.op.admission_mut() else {
             return Err(CodecError::Malformed { reason: "only an admission has a sketch".into() });
         };
         if marker == CHECKED_AND_DATED {
@@ -315,11 +324,12 @@ impl<'a> Parts<'a> {
                 codec::decode_borrowed(bytes).map(|(marker, age, op)| (marker, age, 0, op))?
             }
             Some((&DATED, _)) => {
-                let (_, dating, op): (u8, Dating, Op<'_>) = codec::decode_borrowed(bytes)?;
+                let (_, dating, op): (u8, Dating, Base<'_>) = codec::decode_borrowed(bytes)?;
                 return Ok(Parts { dating: Some(dating), ..Parts::plain(op) });
             }
             Some(_) | None => {
-                let (op, tag) = unpack_op(codec::decode_borrowed(bytes)?);
+                let mut op: Base<'_> = codec::decode_borrowed(bytes)?;
+                let tag = op.take_embedded_tag();
                 return Ok(Parts { tag, ..Parts::plain(op) });
             }
         };
@@ -330,8 +340,8 @@ impl<'a> Parts<'a> {
     }
 
     fn decode_tagged(bytes: &'a [u8]) -> Result<Parts<'a>, CodecError> {
-        let (_, tag, mut op): (u8, StoredTag, Op<'_>) = codec::decode_borrowed(bytes)?;
-        if admission_of(&mut op).is_none_or(|admission| admission.if_match.is_none()) {
+        let (_, tag, mut op): (u8, StoredTag, Base<'_>) = codec::decode_borrowed(bytes)?;
+        if op.admission_mut().is_none_or(|admission| admission.if_match.is_none()) {
             let reason = "only a conditional admission can have a write key".into();
             return Err(CodecError::Malformed { reason });
         }
@@ -348,15 +358,15 @@ fn ordinary(received: Received) -> Dating {
 }
 
 /// Appends a dated operation, in a short form if that reproduces the dating exactly.
-fn push_dated(list: &mut OpList, op: Op<'_>, dating: Dating) {
+fn push_dated(list: &mut OpList, op: Base<'_>, dating: Dating) {
     let received = dating.received;
     let age = |revision: Revision| revision.time().0.wrapping_sub(received.sent.0).cast_signed();
     let (marker, age, lag) = match (op, received.upsert()) {
-        (Op::Write { revision, .. }, Some(Upsert { version, .. })) => {
+        (Base::Write { revision, .. }, Some(Upsert { version, .. })) => {
             let lag = version.sent.0.wrapping_sub(version.modified.0).cast_signed();
             (DATED_WRITE, age(revision), lag << 1 | i64::from(version.zoneless))
         }
-        (Op::Erase { revision, .. }, None) => (DATED_ERASE, age(revision), 0),
+        (Base::Erase { revision, .. }, None) => (DATED_ERASE, age(revision), 0),
         _ => (DATED_ADMISSION, 0, 0),
     };
     let is_exact = expand(marker, age, lag, &op).map(ordinary) == Some(dating);
@@ -369,18 +379,18 @@ fn push_dated(list: &mut OpList, op: Op<'_>, dating: Dating) {
 }
 
 /// Returns the message that a short form stands for.
-fn expand(marker: u8, age: i64, lag: i64, op: &Op<'_>) -> Option<Received> {
+fn expand(marker: u8, age: i64, lag: i64, op: &Base<'_>) -> Option<Received> {
     let earlier = |time: TimeMs, ms: i64| TimeMs(time.0.wrapping_sub(ms.cast_unsigned()));
     let message = match (marker, *op) {
-        (DATED_ADMISSION, Op::Admit { admission, .. } | Op::Deliver { admission, .. }) => {
+        (DATED_ADMISSION, Base::Admit { admission, .. } | Base::Deliver { admission, .. }) => {
             return Some(Received::of(&admission));
         }
-        (DATED_WRITE, Op::Write { zip, revision, digest, .. }) => {
+        (DATED_WRITE, Base::Write { zip, revision, digest, .. }) => {
             let sent = earlier(revision.time(), age);
             let (modified, zoneless) = (earlier(sent, lag >> 1), lag & 1 == 1);
             Message::Upsert(Upsert { version: Version { modified, sent, digest, zoneless }, zip })
         }
-        (DATED_ERASE, Op::Erase { revision, .. }) => {
+        (DATED_ERASE, Base::Erase { revision, .. }) => {
             Message::Delete { sent: earlier(revision.time(), age) }
         }
         _ => return None,

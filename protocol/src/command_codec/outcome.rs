@@ -11,7 +11,7 @@ use crate::op::next_encoded;
 use crate::register::{Admitted, Decision, Label, Settled};
 use crate::row::WriteOutcome;
 
-/// The response to a proposal. It has the bytes of the released [`Proposed`](crate::rpc::Proposed).
+/// The response to a proposal. It has one outcome per operation, in request order.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Response(Vec<Sent>);
 

@@ -13,12 +13,12 @@ use crate::history::calls::DeclareRewind;
 use crate::late::{Dating, Purpose, Received};
 use crate::level::Level;
 use crate::map::{ClusterId, Node, ShardMap};
-use crate::op::{Body, OpIter, OpList, Stamp};
+use crate::op::{Body, OpList, Stamp};
 use crate::register::{
-    Admission, Admitted, Decision, Label, Message, Recreate, Settled, Suspicion, Upsert, Version,
+    Admission, Admitted, Decision, Label, Message, Recreate, Settled, SuspectReason, Upsert,
+    Version,
 };
 use crate::row::{MARKER_RETENTION_MS, WriteOutcome};
-use crate::rpc::Proposed;
 use crate::vetting::sketch::Sketch;
 use crate::vetting::{Policy, Vetting};
 use crate::{Digest, NodeId, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip, codec};
@@ -131,7 +131,6 @@ fn every_operation_keeps_its_bytes() {
         let bytes = list.bytes();
         assert_eq!(bytes, golden(name), "{name}");
         assert!(Operations::new(bytes, level).eq([Ok(operation)]), "{name}");
-        assert!(OpIter::new(bytes).map(|op| op.is_ok()).eq([true]), "{name}");
         // Nodes check the levels from 6 on, whose operations have prefixes.
         assert_eq!(level_of_operations(bytes), (level >= Level(6)).then_some(level), "{name}");
         let is_refused = |end| Operation::decode(&bytes[4..end], level).is_err();
@@ -184,6 +183,12 @@ fn a_batch_keeps_its_bytes_at_every_level() {
             assert_eq!(Command::decode(&bytes[..end]), Err(CommandDecodeError::Truncated(end)));
         }
     }
+}
+
+#[test]
+fn an_unknown_version_or_kind_of_entry_is_rejected() {
+    assert_eq!(Command::decode(&[9, 1]), Err(CommandDecodeError::Version(9)));
+    assert_eq!(Command::decode(&[1, 99]), Err(CommandDecodeError::Tag(99)));
 }
 
 #[test]
@@ -248,7 +253,7 @@ fn every_outcome_keeps_its_bytes_and_is_recognised_by_its_operation() {
     let operations: BTreeMap<_, _> =
         operations().into_iter().map(|(name, _, operation)| (name, operation)).collect();
     let revision = Revision(5);
-    let suspect = Some(Suspicion::Outranked);
+    let suspect = Some(SuspectReason::Outranked);
     let admitted = Admitted { decision: Decision::Busy, label: Label::Suspect, suspect };
     let protected = |is_delivery| Outcome::Protected { revision, is_delivery };
     let delivered = Outcome::Delivered { label: Label::Applied, verdict: Verdict::Busy };
@@ -277,8 +282,6 @@ fn every_outcome_keeps_its_bytes_and_is_recognised_by_its_operation() {
     ] {
         let bytes = golden(name);
         assert_eq!(codec::encode(&Response::new(vec![outcome.clone()])), bytes, "{name}");
-        let released = Proposed { outcomes: vec![outcome.clone().into_released()] };
-        assert_eq!(codec::encode(&released), bytes, "{name}");
         lists.push(operations[asked].encode());
         outcomes.push(outcome);
     }

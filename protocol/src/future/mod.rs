@@ -32,8 +32,7 @@ use crate::TimeMs;
 use crate::command::{Submission, Tag};
 use crate::correction::Lowering;
 use crate::planted::OrderingBug;
-use crate::register::state::RegisterState;
-use crate::register::{Context, Decision, Message, Upsert};
+use crate::register::{Context, Decision, Message, Register, Upsert};
 use crate::time::CLOCK_ERROR_MS_MAX;
 
 /// How far a router lets a send time be ahead of the cluster time, unless it is configured.
@@ -56,7 +55,7 @@ pub struct Misdated {
 #[derive(Clone, Copy, Debug)]
 pub struct StoredRegister<'a> {
     /// The register.
-    pub register: &'a RegisterState,
+    pub register: &'a Register,
     /// The greatest stamp of the entries that have changed it.
     pub touched: TimeMs,
     /// Its note.
@@ -69,7 +68,7 @@ pub enum Screening {
     /// Nothing, because the register has no wrong time.
     Sound,
     /// The wrong times have passed. Store this register without a note, and admit the message.
-    Lowered(RegisterState),
+    Lowered(Register),
     /// The wrong times do not decide the message's fate. Store the note, and admit the message.
     Noted(Misdated),
     /// The message would lose to a wrong time. Store the note, make a suspect, and refuse it.
@@ -107,7 +106,7 @@ fn earlier(time: TimeMs, ms: u64) -> TimeMs {
 
 impl StoredRegister<'_> {
     fn latest(&self) -> TimeMs {
-        let RegisterState { upsert, delete, .. } = self.register;
+        let Register { upsert, delete, .. } = self.register;
         upsert.map(|upsert| upsert.version.sent).max(*delete).unwrap_or_default()
     }
 }
@@ -158,7 +157,7 @@ impl ShardTimes {
     }
 
     /// Returns the register that a repair leaves, or `None` if it has no future time.
-    pub fn lowered(&self, stored: StoredRegister<'_>, skew_ms: u64) -> Option<RegisterState> {
+    pub fn lowered(&self, stored: StoredRegister<'_>, skew_ms: u64) -> Option<Register> {
         let limit = strict_limit(stored.latest(), stored.touched, self.now());
         (stored.latest() > limit).then(|| self.note(stored, limit).lower(stored.register, skew_ms))
     }
@@ -199,12 +198,12 @@ enum Effect {
 }
 
 impl Misdated {
-    fn effect(&self, before: &RegisterState, one: &Submission<'_>, context: &Context) -> Effect {
-        let admit = |mut register: RegisterState| {
+    fn effect(&self, before: &Register, one: &Submission<'_>, context: &Context) -> Effect {
+        let admit = |mut register: Register| {
             let decision = register.admit(one.admission(), one.tag, context).decision;
             (!matches!(decision, Decision::PreconditionFailed { .. })).then_some(register)
         };
-        let agrees = |register: &RegisterState| match (one.message, register.upsert) {
+        let agrees = |register: &Register| match (one.message, register.upsert) {
             (Message::Upsert(own), Some(won)) => {
                 register.alive && own.version.digest == won.version.digest
             }
@@ -229,7 +228,7 @@ impl Misdated {
         if is_blocked { Effect::Blocked } else { Effect::Unrelated }
     }
 
-    fn lower(&self, register: &RegisterState, skew_ms: u64) -> RegisterState {
+    fn lower(&self, register: &Register, skew_ms: u64) -> Register {
         let mut register = register.clone();
         if let Some(Upsert { version, .. }) = &mut register.upsert
             && version.sent.min(version.modified) > self.limit

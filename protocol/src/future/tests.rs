@@ -32,7 +32,7 @@ fn delete(sent: u64) -> Submission<'static> {
 #[derive(Default)]
 struct Shard {
     times: ShardTimes,
-    register: RegisterState,
+    register: Register,
     touched: TimeMs,
     misdated: Option<Misdated>,
 }

@@ -4,21 +4,21 @@
 //! `docs/adr/0005-groups.md` gives the rationale.
 //!
 //! 1. [`roster`]: membership and shard assignment, stored in the system shard.
-//!    `state` has their rules.
 //! 2. [`offset`]: a group's progress in a shard, stored in that shard.
 //! 3. [`seal`]: proof that a resume token was delivered to the group.
 //! 4. [`owner`]: who may use and change a group.
 //! 5. [`calls`]: the RPCs between routers and nodes.
+//! 6. [`codec`]: how the owner is encoded.
 
 pub mod calls;
+pub mod codec;
 pub mod offset;
 pub mod owner;
 pub mod roster;
 pub mod seal;
-pub mod state;
 
 pub use offset::{Claim, Offset, OffsetOutcome};
-pub use roster::{ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease};
+pub use roster::{ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease, Ownership};
 
 /// Longest name of a group or of a member, in bytes.
 pub const NAME_BYTES_MAX: usize = 64;

@@ -7,8 +7,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::roster::GroupChange;
-use super::state::{Group, GroupResult, Ownership};
+use super::roster::{ConsumerGroup, GroupChange, GroupOutcome, Ownership};
 use crate::TimeMs;
 
 /// The longest identity that can own a group, in bytes.
@@ -109,7 +108,7 @@ impl GroupAction {
         }
     }
 
-    fn can_adopt(&self, group: &Group) -> bool {
+    fn can_adopt(&self, group: &ConsumerGroup) -> bool {
         match self {
             GroupAction::Change(GroupChange::Create { settings, .. }) => {
                 *settings == group.settings
@@ -132,15 +131,16 @@ pub struct GroupRequest {
 }
 
 impl GroupRequest {
-    /// Like [`GroupChange::apply`], but returns [`GroupResult::Taken`] with the unchanged group if
+    /// Like [`GroupChange::apply`], but returns [`GroupOutcome::Taken`] with the unchanged group if
     /// the requester lacks access to it.
     #[doc(hidden)]
-    pub fn apply(self, known: Option<Group>, now: TimeMs, number: u64) -> GroupResult {
+    pub fn apply(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
         let GroupRequest { requester, action } = self;
         let Some(mut group) = known else {
-            let GroupAction::Change(change) = action else { return GroupResult::Missing };
+            let GroupAction::Change(change) = action else { return GroupOutcome::Missing };
             let mut outcome = change.apply(None, now, number);
-            if let (GroupResult::Stands(group), Some(owner)) = (&mut outcome, requester.candidate())
+            if let (GroupOutcome::Stands(group), Some(owner)) =
+                (&mut outcome, requester.candidate())
             {
                 group.set_owner(Some(owner), number);
             }
@@ -149,11 +149,11 @@ impl GroupRequest {
         if group.is_adopted_by(&requester) && action.can_adopt(&group) {
             group.set_owner(requester.candidate(), number);
             if matches!(action, GroupAction::Change(GroupChange::Create { .. })) {
-                return GroupResult::Stands(Box::new(group));
+                return GroupOutcome::Stands(Box::new(group));
             }
         }
         if !requester.may(action.access(), group.owner()) {
-            return GroupResult::Taken(Box::new(group));
+            return GroupOutcome::Taken(Box::new(group));
         }
         match action {
             GroupAction::Change(change) | GroupAction::Restart(change) => {
@@ -161,13 +161,13 @@ impl GroupRequest {
             }
             GroupAction::SetOwner(owner) => {
                 group.set_owner(owner.as_deref(), number);
-                GroupResult::Stands(Box::new(group))
+                GroupOutcome::Stands(Box::new(group))
             }
         }
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Returns the identity that owns the group.
     pub fn owner(&self) -> Option<&str> {
         match &self.ownership {

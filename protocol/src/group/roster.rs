@@ -10,7 +10,7 @@ use bincode::{Decode, Encode};
 
 use super::NAME_BYTES_MAX;
 use crate::token::Position;
-use crate::{ShardId, TimeMs};
+use crate::{ShardId, TimeMs, slot};
 
 /// Maximum number of groups per cluster.
 pub const GROUPS_MAX: usize = 400;
@@ -43,18 +43,19 @@ pub struct Lease {
 /// Settings that are fixed when a group is created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct GroupSettings {
-    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`. In a
-    /// [`ConsumerGroup`], the list also holds the [owner](ConsumerGroup::owner).
+    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`.
     pub query: Vec<(String, String)>,
     /// The limits on log retention for the group.
     pub lease: Lease,
 }
 
-/// A consumer group, as it is stored in the system shard and sent to routers.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+/// A consumer group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerGroup {
     /// The immutable settings.
     pub settings: GroupSettings,
+    /// Who may use it.
+    pub ownership: Ownership,
     /// The key that seals the group's resume tokens, generated at creation.
     pub secret: [u8; 32],
     /// The shards that the group consumes and the start position in each.
@@ -67,6 +68,17 @@ pub struct ConsumerGroup {
     pub is_paused: bool,
     /// The members and the expiry times of their sessions.
     pub members: BTreeMap<String, TimeMs>,
+}
+
+/// Whether a group has an [owner](super::owner).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Ownership {
+    /// The group has never had an owner, so a writer may adopt it.
+    Adoptable,
+    /// An operator has removed the owner.
+    Open,
+    /// The owner's identity.
+    Owned(String),
 }
 
 /// A change to a consumer group.
@@ -122,6 +134,117 @@ pub enum GroupOutcome {
     Full,
 }
 
+impl GroupChange {
+    /// Applies the change to the `known` group. `now` is the proposer's clock, and `number` is the
+    /// command's position in the system shard's log.
+    #[doc(hidden)]
+    pub fn apply(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
+        let group = match (self, known) {
+            (GroupChange::Create { secret, .. }, Some(group)) => {
+                return match group.secret == secret {
+                    true => GroupOutcome::Stands(Box::new(group)),
+                    false => GroupOutcome::Taken(Box::new(group)),
+                };
+            }
+            (GroupChange::Create { settings, secret, start }, None) => ConsumerGroup {
+                settings,
+                ownership: Ownership::Adoptable,
+                secret,
+                start,
+                origin: number,
+                generation: number,
+                is_paused: false,
+                members: BTreeMap::new(),
+            },
+            (GroupChange::Delete, _) => return GroupOutcome::Gone,
+            (_, None) => return GroupOutcome::Missing,
+            (change, Some(mut group)) => {
+                group.drop_late(&change, now, number);
+                match group.changed(change, now, number) {
+                    Some(group) => group,
+                    None => return GroupOutcome::Full,
+                }
+            }
+        };
+        GroupOutcome::Stands(Box::new(group))
+    }
+}
+
+impl ConsumerGroup {
+    /// Removes members whose sessions have expired, except the one sending a heartbeat. Expiry is
+    /// lazy because it only matters once another member can take over or wants to join.
+    fn drop_late(&mut self, change: &GroupChange, now: TimeMs, number: u64) {
+        let heard = match change {
+            GroupChange::Attend { member, .. } => Some(member),
+            GroupChange::Create { .. }
+            | GroupChange::Leave { .. }
+            | GroupChange::Seek { .. }
+            | GroupChange::Pause { .. }
+            | GroupChange::Delete => None,
+        };
+        let present = self.members.len();
+        self.members.retain(|member, until| *until >= now || Some(member) == heard);
+        if self.members.len() != present {
+            self.generation = number;
+        }
+    }
+
+    /// Applies a change to an existing group. Returns `None` if the member limit is reached.
+    fn changed(mut self, change: GroupChange, now: TimeMs, number: u64) -> Option<ConsumerGroup> {
+        let is_new = match change {
+            GroupChange::Attend { member, session_ms } => {
+                let until = TimeMs(now.0.saturating_add(u64::from(session_ms)));
+                let is_known = self.members.contains_key(&member);
+                if !is_known && self.members.len() >= MEMBERS_MAX {
+                    return None;
+                }
+                self.members.insert(member, until).is_none()
+            }
+            GroupChange::Leave { member } => self.members.remove(&member).is_some(),
+            GroupChange::Seek { start } => {
+                (self.start, self.origin) = (start, number);
+                true
+            }
+            GroupChange::Pause { is_paused } => {
+                std::mem::replace(&mut self.is_paused, is_paused) != is_paused
+            }
+            // The caller handles these.
+            GroupChange::Create { .. } | GroupChange::Delete => false,
+        };
+        if is_new {
+            self.generation = number;
+        }
+        Some(self)
+    }
+
+    /// Assigns shards to members by rendezvous hashing, so that a membership change moves few
+    /// shards. No member gets more than an even share, rounded up.
+    pub fn shares(&self) -> BTreeMap<&str, Vec<ShardId>> {
+        let mut shares: BTreeMap<&str, Vec<ShardId>> =
+            self.members.keys().map(|member| (member.as_str(), Vec::new())).collect();
+        if self.is_paused || shares.is_empty() {
+            return shares;
+        }
+        let most = self.start.len().div_ceil(shares.len());
+        for shard in self.start.keys() {
+            let open = shares.iter_mut().filter(|(_, share)| share.len() < most);
+            if let Some((_, share)) = open.max_by_key(|(member, _)| affinity(member, *shard)) {
+                share.push(*shard);
+            }
+        }
+        shares
+    }
+
+    /// Returns the shards assigned to `member`, which are none if it is not in the group.
+    pub fn share_of(&self, member: &str) -> Vec<ShardId> {
+        self.shares().remove(member).unwrap_or_default()
+    }
+}
+
+fn affinity(member: &str, shard: ShardId) -> u64 {
+    slot::hash(&[member.as_bytes(), &[0], &shard.0.to_le_bytes()].concat())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,8 +271,8 @@ mod tests {
     }
 
     fn with(members: &[&str]) -> ConsumerGroup {
-        let made = stands(create(1).on(None, NOW, 1));
-        members.iter().fold(made, |group, member| stands(attend(member).on(Some(group), NOW, 2)))
+        let made = stands(create(1).apply(None, NOW, 1));
+        members.iter().fold(made, |group, member| stands(attend(member).apply(Some(group), NOW, 2)))
     }
 
     #[test]
@@ -182,14 +305,14 @@ mod tests {
     fn only_assignment_changes_start_a_new_generation() {
         let group = with(&["a"]);
         assert_eq!(group.generation, 2);
-        let again = stands(attend("a").on(Some(group.clone()), TimeMs(NOW.0 + 5_000), 3));
+        let again = stands(attend("a").apply(Some(group.clone()), TimeMs(NOW.0 + 5_000), 3));
         assert_eq!((again.generation, again.members["a"]), (2, TimeMs(NOW.0 + 15_000)));
         let pause = |is_paused| GroupChange::Pause { is_paused };
-        assert_eq!(stands(pause(false).on(Some(group.clone()), NOW, 3)).generation, 2);
-        let paused = stands(pause(true).on(Some(group.clone()), NOW, 3));
+        assert_eq!(stands(pause(false).apply(Some(group.clone()), NOW, 3)).generation, 2);
+        let paused = stands(pause(true).apply(Some(group.clone()), NOW, 3));
         assert_eq!((paused.generation, paused.share_of("a")), (3, Vec::new()));
         let sought =
-            stands(GroupChange::Seek { start: group.start.clone() }.on(Some(group), NOW, 9));
+            stands(GroupChange::Seek { start: group.start.clone() }.apply(Some(group), NOW, 9));
         assert_eq!((sought.generation, sought.origin), (9, 9));
     }
 
@@ -197,34 +320,37 @@ mod tests {
     fn an_expired_member_is_removed_on_the_next_heartbeat() {
         let group = with(&["a", "b"]);
         let later = TimeMs(NOW.0 + 10_001);
-        let group = stands(attend("b").on(Some(group), later, 7));
+        let group = stands(attend("b").apply(Some(group), later, 7));
         assert_eq!((group.generation, group.share_of("b").len()), (7, 16));
         assert_eq!(group.share_of("a"), []);
     }
 
     #[test]
     fn group_creation_is_idempotent() {
-        let made = stands(create(1).on(None, NOW, 4));
+        let made = stands(create(1).apply(None, NOW, 4));
         assert_eq!(
-            create(1).on(Some(made.clone()), NOW, 5),
+            create(1).apply(Some(made.clone()), NOW, 5),
             GroupOutcome::Stands(made.clone().into())
         );
         assert_eq!(
-            create(2).on(Some(made.clone()), NOW, 5),
+            create(2).apply(Some(made.clone()), NOW, 5),
             GroupOutcome::Taken(made.clone().into())
         );
-        assert_eq!(GroupChange::Delete.on(Some(made), NOW, 6), GroupOutcome::Gone);
-        assert_eq!(attend("a").on(None, NOW, 7), GroupOutcome::Missing);
+        assert_eq!(GroupChange::Delete.apply(Some(made), NOW, 6), GroupOutcome::Gone);
+        assert_eq!(attend("a").apply(None, NOW, 7), GroupOutcome::Missing);
     }
 
     #[test]
     fn a_full_group_accepts_only_existing_members() {
         let names: Vec<String> = (0..MEMBERS_MAX).map(|i| i.to_string()).collect();
         let group = with(&names.iter().map(String::as_str).collect::<Vec<_>>());
-        assert_eq!(attend("x").on(Some(group.clone()), NOW, 3), GroupOutcome::Full);
-        assert_eq!(stands(attend("7").on(Some(group.clone()), NOW, 3)).members.len(), MEMBERS_MAX);
+        assert_eq!(attend("x").apply(Some(group.clone()), NOW, 3), GroupOutcome::Full);
+        assert_eq!(
+            stands(attend("7").apply(Some(group.clone()), NOW, 3)).members.len(),
+            MEMBERS_MAX
+        );
         let later = TimeMs(NOW.0 + 10_001);
-        let after = stands(attend("x").on(Some(group), later, 4));
+        let after = stands(attend("x").apply(Some(group), later, 4));
         assert_eq!(after.members.len(), 1, "the dead are in nobody's way");
     }
 }

@@ -94,7 +94,7 @@ impl DictionaryName {
     }
 }
 
-/// `POST /rpc/propose-named`: like [`Propose`], but returns an `Option<Proposed>`. It is `None`,
+/// `POST /rpc/propose-named`: like [`Propose`], but returns an `Option<Response>`. It is `None`,
 /// and the call has no effect, if a frame needs a dictionary that the cluster does not have.
 #[derive(Clone, Debug, Encode, BorrowDecode)]
 pub struct ProposeNamed<'a> {

@@ -32,8 +32,7 @@ use std::cmp::Ordering;
 use bincode::{Decode, Encode};
 
 use crate::op::Stamp;
-use crate::register::state::RegisterState;
-use crate::register::{Admission, Context, Message, Recreate, Upsert, clamp};
+use crate::register::{Admission, Context, Message, Recreate, Register, Upsert, clamp};
 use crate::{Revision, TimeMs, Zip};
 
 /// The value of the `Prefer` header that asks for late reports. Unlike the parameter `late`, it is
@@ -177,7 +176,7 @@ impl LateReport {
 
 /// The state of a listing while its messages are applied in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replay(RegisterState);
+pub struct Replay(Register);
 
 impl Replay {
     /// Applies the next message, and returns whether the listing has changed.

@@ -8,8 +8,7 @@ use bincode::{Decode, Encode};
 
 use super::{Dating, LateReport, Origin, Purpose, Received, Rule};
 use crate::planted::OrderingBug;
-use crate::register::state::RegisterState;
-use crate::register::{Message, Upsert, is_alive};
+use crate::register::{Message, Register, Upsert, is_alive};
 use crate::{Revision, TimeMs, Zip};
 
 /// The most messages that a register withholds. Daily reloads stay within it.
@@ -77,15 +76,15 @@ enum Need {
 /// A message and its effect on the register.
 struct Arrival<'a> {
     received: Received,
-    before: &'a RegisterState,
-    after: &'a RegisterState,
+    before: &'a Register,
+    after: &'a Register,
     rule: Rule,
     losers: Losers,
 }
 
 impl Arrival<'_> {
     fn changes_listing(&self) -> bool {
-        let body = |one: &RegisterState| one.upsert.filter(|_| one.alive).map(|u| u.version.digest);
+        let body = |one: &Register| one.upsert.filter(|_| one.alive).map(|u| u.version.digest);
         body(self.before) != body(self.after)
     }
 
@@ -102,7 +101,7 @@ impl Arrival<'_> {
     /// undo that, because the register only keeps maxima.
     fn always_loses(&self) -> bool {
         let Some(own) = self.received.upsert() else { return false };
-        let (RegisterState { upsert, delete, .. }, sent) = (self.before, own.version.sent);
+        let (Register { upsert, delete, .. }, sent) = (self.before, own.version.sent);
         let by_upsert = upsert.is_some_and(|u| u.version.sent < sent && u.version > own.version);
         let by_delete = *delete < Some(sent) && !is_alive(Some(own), *delete, &self.rule.context());
         (by_upsert || by_delete) && !self.changes_listing() && !self.has_current_body()
@@ -118,7 +117,7 @@ impl Arrival<'_> {
 
     /// Returns whether this is the first upsert, and finds deletes that no report has given a ZIP.
     fn houses_deletes(&self) -> bool {
-        let RegisterState { upsert, delete, .. } = self.before;
+        let Register { upsert, delete, .. } = self.before;
         self.losers == Losers::Reported && upsert.is_none() && delete.is_some()
     }
 
@@ -173,8 +172,8 @@ impl Trail {
     pub fn observe(
         &mut self,
         dating: Dating,
-        before: &RegisterState,
-        after: &RegisterState,
+        before: &Register,
+        after: &Register,
         rule: Rule,
         losers: Losers,
     ) -> Option<Finding> {

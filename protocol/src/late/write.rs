@@ -13,7 +13,7 @@ use crate::command::{Carrier, Operation, Outcome, Submission};
 use crate::coordination::{Answer, Coordination, Step, UnexpectedAnswer, Verdict};
 use crate::correction::without_times;
 use crate::op::Body;
-use crate::register::{Admission, Admitted, Decision, Message};
+use crate::register::{Admission, Decision, Message};
 use crate::row::{Row, WriteOutcome};
 use crate::vetting::Vetting;
 
@@ -59,7 +59,7 @@ impl DatedWrite {
                 if_match: None,
                 keep_body: false,
             }),
-            None => self.coordination.step(),
+            None => self.coordination.next(),
         };
         match step {
             Step::Admit(admission) if self.omits_times => Step::Admit(without_times(admission)),
@@ -126,21 +126,7 @@ impl DatedWrite {
                 self.is_report_due = false;
                 return Ok(());
             }
-            Outcome::Admitted(admitted) => Answer::Admitted(admitted),
-            Outcome::Delivered { label, verdict } => Answer::Delivered { label, verdict },
-            // The released `Verdict` has no other way to end without an effect.
-            Outcome::Protected { revision, .. } => Answer::Admitted(Admitted::refused(revision)),
-            Outcome::LostToFuture { .. } => Answer::Admitted(Admitted::too_old()),
-            Outcome::Written(written) => Answer::Written(written),
-            Outcome::Erased => Answer::Erased,
-            Outcome::Settled(settled) => Answer::Settled(settled),
-            Outcome::Reported
-            | Outcome::Swept { .. }
-            | Outcome::Migrated { .. }
-            | Outcome::Offset(_)
-            | Outcome::Noted
-            | Outcome::QuarantineFull
-            | Outcome::WrongShard => return Err(UnexpectedAnswer),
+            outcome => Answer::from_outcome(outcome).ok_or(UnexpectedAnswer)?,
         };
         self.on(answer)
     }

@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 
-use crate::register::{Suspicion, Upsert};
+use crate::register::{SuspectReason, Upsert};
 use crate::{Revision, ShardId, TimeMs};
 
 /// `POST /rpc/explain` returns the [`Winners`] of a listing ID, and `POST /rpc/quarantined` the
@@ -29,5 +29,5 @@ pub struct Winners {
     /// The revision of the last decision, or `None` if the listing has never been live.
     pub revision: Option<Revision>,
     /// Why and since when the ID is a suspect.
-    pub suspect: Option<(Suspicion, TimeMs)>,
+    pub suspect: Option<(SuspectReason, TimeMs)>,
 }

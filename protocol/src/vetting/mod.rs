@@ -16,14 +16,11 @@
 //!   conditional write, before it acknowledges the opt-out.
 
 pub mod sketch;
-pub mod suspects;
 #[cfg(test)]
 mod tests;
 
 use self::sketch::Sketch;
-use self::suspects::SuspectReason;
-use crate::register::Message;
-use crate::register::state::RegisterState;
+use crate::register::{Message, Register, SuspectReason};
 use crate::{Revision, Zip};
 
 /// The value of the `Prefer` header with which a bulk write replaces listings as `PUT` does.
@@ -67,9 +64,9 @@ pub fn vet(
     message: &Message,
     vetting: Option<Vetting>,
     known: Option<Sketch>,
-    (before, after): (&RegisterState, &RegisterState),
+    (before, after): (&Register, &Register),
 ) -> Option<Vetted> {
-    let digest = |register: &RegisterState| register.upsert.map(|upsert| upsert.version.digest);
+    let digest = |register: &Register| register.upsert.map(|upsert| upsert.version.digest);
     let (Message::Upsert(own), Some(Vetting { sketch, policy })) = (message, vetting) else {
         let sketch = known.filter(|_| digest(before) == digest(after));
         return Some(Vetted { sketch, suspect: None });

@@ -1,10 +1,9 @@
 //! Checks the invariants for every short delivery, and the encodings.
 
-use super::suspects::{ListPage, Standing};
 use super::*;
 use crate::late::Rule;
-use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
-use crate::rpc::Listed;
+use crate::register::{Admission, Recreate, SuspectReason, Upsert, Version};
+use crate::rpc::ListPage;
 use crate::rpc::lookup::Winners;
 use crate::{Digest, TimeMs, codec};
 
@@ -38,7 +37,7 @@ fn admission(step: usize, sketch: Option<Sketch>) -> Admission {
 
 #[derive(Default)]
 struct Shard {
-    register: RegisterState,
+    register: Register,
     sketch: Option<Sketch>,
     suspect: Option<SuspectReason>,
 }
@@ -180,14 +179,21 @@ fn sketches_match_their_golden_bytes() {
 }
 
 #[test]
-fn responses_are_encoded_like_the_released_ones() {
-    use Suspicion::{HalfWritten, ModifiedAhead, ModifiedBeforeDelete, Outranked};
-    for why in [ModifiedBeforeDelete, ModifiedAhead, HalfWritten, Outranked] {
-        let (id, at) = (String::from("a"), TimeMs(7));
-        let page = ListPage::Suspects(vec![(id.clone(), why.into(), at)]);
-        assert_eq!(codec::encode(&page), codec::encode(&Listed::Suspects(vec![(id, why, at)])));
-        let standing = Standing { suspect: Some((why.into(), at)), ..Standing::default() };
-        let winners = Winners { suspect: Some((why, at)), ..Winners::default() };
-        assert_eq!(codec::encode(&standing), codec::encode(&winners));
+fn the_reasons_of_suspects_keep_their_numbers_in_responses() {
+    use SuspectReason::*;
+    let reasons = [
+        ModifiedBeforeDelete,
+        ModifiedAhead,
+        HalfWritten,
+        Outranked,
+        PartialRecord,
+        KeyConflict,
+        Diverged,
+    ];
+    for (number, why) in (0..).zip(reasons) {
+        let page = ListPage::Suspects(vec![("a".into(), why, TimeMs(7))]);
+        assert_eq!(codec::encode(&page), [1, 1, 1, 1, b'a', number, 7]);
+        let winners = Winners { suspect: Some((why, TimeMs(7))), ..Winners::default() };
+        assert_eq!(codec::encode(&winners), [1, 0, 0, 0, 0, 1, number, 7]);
     }
 }

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
+use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::owner::{Access, PREFERENCE, Rank, Requester, is_identity};
-use platbook_protocol::group::state::Group;
 use platbook_protocol::problem::Code;
 use platbook_server::{Caller, Permission};
 
@@ -68,7 +68,7 @@ pub(crate) fn refusal(
 }
 
 /// Returns a warning if the requester asked to own `group` and needs an operator to get it.
-pub(crate) fn warning(name: &str, group: &Group, requester: &Requester) -> Option<String> {
+pub(crate) fn warning(name: &str, group: &ConsumerGroup, requester: &Requester) -> Option<String> {
     let identity = requester.identity.as_ref()?;
     let is_denied =
         requester.wants_ownership && group.is_adoptable() && !group.is_adopted_by(requester);

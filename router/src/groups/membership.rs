@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::{GroupAction, Requester};
-use platbook_protocol::group::state::Group;
+use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::problem::Code;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -28,7 +27,11 @@ pub(crate) struct Member {
 impl Member {
     /// Adds the member or renews its session. A member that asks for ownership therefore adopts
     /// its group as soon as the format level allows it, without reconnecting.
-    pub(crate) async fn join(&self, app: &App, deadline: Instant) -> Result<Group, ApiError> {
+    pub(crate) async fn join(
+        &self,
+        app: &App,
+        deadline: Instant,
+    ) -> Result<ConsumerGroup, ApiError> {
         let change = GroupChange::Attend { member: self.name.clone(), session_ms: self.session_ms };
         let action = GroupAction::Change(change);
         app.groups.change_present(&self.group, &self.requester, action, deadline).await
@@ -49,7 +52,12 @@ pub(crate) struct Membership {
 impl Membership {
     /// Starts renewing the session of a member that has claimed its shards. The membership also
     /// ends once `needs` is acknowledged, so that the member reconnects for its withheld shards.
-    pub(crate) fn new(app: Arc<App>, member: Member, group: &Group, needs: Needs) -> Membership {
+    pub(crate) fn new(
+        app: Arc<App>,
+        member: Member,
+        group: &ConsumerGroup,
+        needs: Needs,
+    ) -> Membership {
         let generation = group.generation;
         let (name, own) = (member.group.clone(), group.clone());
         let renewal = tokio::spawn(async move {

@@ -7,8 +7,7 @@ use futures_util::future::join_all;
 use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::group::calls::{Offsets, ReadOffsets};
 use platbook_protocol::group::offset::progress;
-use platbook_protocol::group::state::Group;
-use platbook_protocol::group::{Claim, OffsetOutcome};
+use platbook_protocol::group::{Claim, ConsumerGroup, OffsetOutcome};
 use platbook_protocol::lineage::Positions;
 use platbook_protocol::token::Position;
 use platbook_protocol::{ShardId, codec};
@@ -27,11 +26,11 @@ pub(crate) type Outcomes = BTreeMap<ShardId, Option<Position>>;
 pub(crate) async fn create(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     deadline: Instant,
 ) -> Result<(), Failure> {
     // Claim with the oldest generation, so that no member is fenced.
-    let group = Group { generation: group.origin, ..group.clone() };
+    let group = ConsumerGroup { generation: group.origin, ..group.clone() };
     let shards: Vec<ShardId> = group.start.keys().copied().collect();
     claim(app, name, &group, &shards, deadline).await.map(drop)
 }
@@ -40,7 +39,7 @@ pub(crate) async fn create(
 pub(crate) async fn claim(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     shards: &[ShardId],
     deadline: Instant,
 ) -> Result<Outcomes, Failure> {
@@ -120,7 +119,7 @@ async fn propose(
 
 /// Deletes a deleted group's offsets from all reachable shards; the others detect the deletion
 /// later. The offsets of a newer group with the same name are preserved.
-pub(crate) async fn delete(app: &App, name: &str, group: &Group, deadline: Instant) {
+pub(crate) async fn delete(app: &App, name: &str, group: &ConsumerGroup, deadline: Instant) {
     let request = app.next_request_number();
     let found = read(app, group.start.keys().copied(), Some(name), deadline).await;
     let found = found.into_iter().filter_map(|(shard, report)| Some((shard, report.ok()?)));

@@ -7,7 +7,6 @@ use platbook_protocol::group::calls::{ChangeGroup, ReadGroups, RequestGroup};
 use platbook_protocol::group::owner::{Access, GroupAction, GroupRequest, Requester};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, GROUPS_MAX};
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::group::state::{Group, GroupResult};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
@@ -69,7 +68,7 @@ impl Registry {
         requester: &Requester,
         action: GroupAction,
         deadline: Instant,
-    ) -> Result<GroupResult, ApiError> {
+    ) -> Result<GroupOutcome, ApiError> {
         let access = action.access();
         if let GroupAction::Change(change) | GroupAction::Restart(change) = &action {
             let bytes = codec::encode(change).len();
@@ -82,8 +81,8 @@ impl Registry {
             // The earlier command applies only to groups without an owner. Finding an owner
             // proves that the level was raised after this router last received the map.
             if !self.has_owners() && requester.may(access, None) {
-                match GroupResult::from(self.change_unowned(name, change, deadline).await?) {
-                    GroupResult::Taken(group) if group.owner().is_some() => {}
+                match self.change_unowned(name, change, deadline).await? {
+                    GroupOutcome::Taken(group) if group.owner().is_some() => {}
                     outcome => return Ok(outcome),
                 }
             }
@@ -97,8 +96,8 @@ impl Registry {
         let changed =
             self.leaders.write(ShardId::SYSTEM, "request-group", deadline, &effect, encode);
         let outcome: GroupOutcome = changed.await?;
-        match GroupResult::from(outcome) {
-            GroupResult::Taken(group) if !requester.may(access, group.owner()) => {
+        match outcome {
+            GroupOutcome::Taken(group) if !requester.may(access, group.owner()) => {
                 Err(refusal(name, group.owner(), requester, access))
             }
             outcome => Ok(outcome),
@@ -126,15 +125,15 @@ impl Registry {
         requester: &Requester,
         action: GroupAction,
         deadline: Instant,
-    ) -> Result<Group, ApiError> {
+    ) -> Result<ConsumerGroup, ApiError> {
         match self.change(name, requester, action, deadline).await? {
-            GroupResult::Stands(group) => Ok(*group),
-            GroupResult::Missing | GroupResult::Gone => Err(missing(name)),
-            GroupResult::Full => Err(ApiError::new(
+            GroupOutcome::Stands(group) => Ok(*group),
+            GroupOutcome::Missing | GroupOutcome::Gone => Err(missing(name)),
+            GroupOutcome::Full => Err(ApiError::new(
                 Code::GroupFull,
                 format!("group {name} has reached its member limit"),
             )),
-            GroupResult::Taken(_) => {
+            GroupOutcome::Taken(_) => {
                 Err(ApiError::new(Code::GroupExists, format!("group {name} already exists")))
             }
         }
@@ -145,17 +144,19 @@ impl Registry {
         &self,
         name: Option<&str>,
         deadline: Instant,
-    ) -> Result<Vec<(String, Group)>, Failure> {
+    ) -> Result<Vec<(String, ConsumerGroup)>, Failure> {
         let encode = |deadline_ms| {
             codec::encode(&ReadGroups { deadline_ms, name: name.map(str::to_string) }).into()
         };
-        let groups: Vec<(String, ConsumerGroup)> =
-            self.leaders.read(ShardId::SYSTEM, "groups", deadline, encode).await?;
-        Ok(groups.into_iter().map(|(name, group)| (name, Group::from(group))).collect())
+        self.leaders.read(ShardId::SYSTEM, "groups", deadline, encode).await
     }
 
     /// Reads one group.
-    pub(crate) async fn get(&self, name: &str, deadline: Instant) -> Result<Group, ApiError> {
+    pub(crate) async fn get(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<ConsumerGroup, ApiError> {
         let found = self.read(Some(name), deadline).await?.pop();
         found.map(|(_, group)| group).ok_or_else(|| missing(name))
     }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::group::calls;
-use platbook_protocol::group::state::Group;
+use platbook_protocol::group::{ConsumerGroup, calls};
 use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
@@ -43,7 +42,7 @@ impl ShardProgress {
 /// The progress of the group in each of its shards. An offset from before the last seek does not
 /// count.
 pub(crate) fn progress_by_shard(
-    group: &Group,
+    group: &ConsumerGroup,
     read: &Offsets,
 ) -> BTreeMap<ShardId, Result<ShardProgress, String>> {
     let progress = |(shard, start): (&ShardId, &Position)| {
@@ -77,7 +76,7 @@ pub(crate) fn progress_by_shard(
 }
 
 /// Returns the status of a group.
-pub(crate) fn shown(name: &str, group: &Group, read: &Offsets, now: TimeMs) -> GroupStatus {
+pub(crate) fn shown(name: &str, group: &ConsumerGroup, read: &Offsets, now: TimeMs) -> GroupStatus {
     let progress_by_shard = progress_by_shard(group, &of_group(name, read));
     // The total is unknown if any shard is unreachable, because it may have the largest lag.
     let of_all = |lag: fn(&ShardProgress, TimeMs) -> Option<u64>| -> Option<Vec<u64>> {
@@ -141,7 +140,7 @@ fn of_shard(progress: &ShardProgress, now: TimeMs) -> Progress {
 }
 
 /// The query of the group; a parameter that repeats is a list.
-fn query(group: &Group) -> Map<String, Value> {
+fn query(group: &ConsumerGroup) -> Map<String, Value> {
     let mut object = Map::new();
     for (name, value) in &group.settings.query {
         match object.get_mut(name) {
@@ -173,9 +172,9 @@ mod tests {
     /// Returns the lag of a group with these shards, in changes and in seconds.
     fn lag(shards: impl IntoIterator<Item = Result<calls::Offsets, Failure>>) -> (Value, Value) {
         let read: Offsets = (1..).map(ShardId).zip(shards).collect();
-        let group = Group {
+        let group = ConsumerGroup {
             settings: GroupSettings { query: Vec::new(), lease: Lease { ms: 1, bytes: 1 } },
-            ownership: platbook_protocol::group::state::Ownership::Adoptable,
+            ownership: platbook_protocol::group::Ownership::Adoptable,
             secret: [0; 32],
             start: read.keys().map(|shard| (*shard, Position::Follow { seq: Seq(0) })).collect(),
             origin: 1,

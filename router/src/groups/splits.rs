@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::group::state::Group;
+use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::lineage::Positions;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;
@@ -26,7 +26,7 @@ pub(crate) type Needs = BTreeMap<ShardId, Seq>;
 
 /// Returns the changes that other members must acknowledge before the owner of `own` may read
 /// `shard`.
-fn needs_of(map: &ShardMap, group: &Group, own: &Positions, shard: ShardId) -> Needs {
+fn needs_of(map: &ShardMap, group: &ConsumerGroup, own: &Positions, shard: ShardId) -> Needs {
     let (mut needs, mut at) = (Needs::new(), shard);
     while let Some(origin) = map.transitions.origins.get(&at) {
         if let Some(born) = origin.seq
@@ -46,7 +46,7 @@ fn needs_of(map: &ShardMap, group: &Group, own: &Positions, shard: ShardId) -> N
 pub(crate) async fn hold_back(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     (map, positions): (&ShardMap, &mut Positions),
     deadline: Instant,
 ) -> Needs {
@@ -75,7 +75,7 @@ pub(crate) async fn hold_back(
 async fn acknowledged(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     shards: BTreeSet<ShardId>,
     deadline: Instant,
 ) -> BTreeMap<ShardId, Seq> {
@@ -92,7 +92,12 @@ async fn acknowledged(
 }
 
 /// Completes when the group has acknowledged all of `needs`. Never completes if it is empty.
-pub(crate) async fn until_acknowledged(app: Arc<App>, name: String, group: Group, needs: Needs) {
+pub(crate) async fn until_acknowledged(
+    app: Arc<App>,
+    name: String,
+    group: ConsumerGroup,
+    needs: Needs,
+) {
     if needs.is_empty() {
         return std::future::pending().await;
     }
@@ -142,9 +147,9 @@ mod tests {
         let of = |shards: &[u32]| -> Positions {
             shards.iter().map(|shard| (ShardId(*shard), follow())).collect()
         };
-        let group = Group {
+        let group = ConsumerGroup {
             settings: GroupSettings { query: Vec::new(), lease: Lease { ms: 1, bytes: 1 } },
-            ownership: platbook_protocol::group::state::Ownership::Adoptable,
+            ownership: platbook_protocol::group::Ownership::Adoptable,
             secret: [0; 32],
             start: of(&[1, 2, 3, 4]),
             origin: 1,

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::GroupAction;
-use platbook_protocol::group::state::Group;
+use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::lineage::{self, Positions};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;
@@ -30,7 +29,7 @@ use crate::problem::ApiError;
 pub(crate) async fn start_again(
     app: &App,
     member: &Member,
-    group: &Group,
+    group: &ConsumerGroup,
     map: &ShardMap,
     (before, now): (&Positions, &Positions),
     deadline: Instant,

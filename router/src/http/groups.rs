@@ -10,8 +10,9 @@ use http::{HeaderMap, StatusCode};
 use platbook_protocol::group::owner::{Access, GroupAction, Requester, is_identity};
 use platbook_protocol::group::roster::Lease;
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::group::state::{Group, GroupResult};
-use platbook_protocol::group::{GroupChange, GroupSettings, NAME_BYTES_MAX, is_name};
+use platbook_protocol::group::{
+    ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, NAME_BYTES_MAX, is_name,
+};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::status::{GroupList, GroupStatus};
@@ -80,7 +81,7 @@ pub(crate) async fn show(
 async fn respond(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     status: StatusCode,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
@@ -91,7 +92,7 @@ async fn respond(
 async fn describe(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     deadline: Instant,
 ) -> Result<GroupStatus, ApiError> {
     let read = all_offsets(app, Some(name), deadline).await?;
@@ -150,15 +151,15 @@ pub(crate) async fn create(
     let change = GroupChange::Create { settings: settings.clone(), secret, start };
     let action = GroupAction::Change(change);
     let group = match app.groups.change(&name, &requester, action, deadline).await? {
-        GroupResult::Stands(group) => group,
-        GroupResult::Taken(group) if group.settings == settings => group,
-        GroupResult::Full => {
+        GroupOutcome::Stands(group) => group,
+        GroupOutcome::Taken(group) if group.settings == settings => group,
+        GroupOutcome::Full => {
             return Err(ApiError::new(
                 Code::GroupFull,
                 "the group limit has been reached; delete an unused group",
             ));
         }
-        GroupResult::Taken(_) | GroupResult::Gone | GroupResult::Missing => {
+        GroupOutcome::Taken(_) | GroupOutcome::Gone | GroupOutcome::Missing => {
             let detail = format!("group {name} already exists with a different filter or lease");
             return Err(ApiError::new(Code::GroupExists, detail));
         }
@@ -175,7 +176,7 @@ pub(crate) async fn create(
 async fn create_offsets(
     app: &App,
     name: &str,
-    group: &Group,
+    group: &ConsumerGroup,
     deadline: Instant,
 ) -> Result<(), ApiError> {
     offsets::create(app, name, group, deadline).await.map_err(|failure| {
@@ -207,9 +208,9 @@ async fn controlled(
     name: &str,
     requester: &Requester,
     deadline: Instant,
-) -> Result<Option<Group>, ApiError> {
+) -> Result<Option<ConsumerGroup>, ApiError> {
     let group = app.groups.read(Some(name), deadline).await?.pop().map(|(_, group)| group);
-    let owner = group.as_ref().and_then(Group::owner);
+    let owner = group.as_ref().and_then(ConsumerGroup::owner);
     let adopts =
         app.groups.has_owners() && group.as_ref().is_some_and(|one| one.is_adopted_by(requester));
     if adopts || requester.may(Access::Control, owner) {

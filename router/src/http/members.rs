@@ -7,12 +7,11 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
 use platbook_protocol::ShardId;
-use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::offset::progress;
 use platbook_protocol::group::owner::{GroupAction, Requester};
 use platbook_protocol::group::roster::{SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::group::state::Group;
+use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::status::Renewal;
@@ -202,7 +201,7 @@ async fn open(
 }
 
 /// Unseals the tokens of this group. The others belong to a deleted group of the same name.
-fn issued_to<'a>(group: &Group, texts: &'a [String]) -> Result<Vec<&'a str>, ApiError> {
+fn issued_to<'a>(group: &ConsumerGroup, texts: &'a [String]) -> Result<Vec<&'a str>, ApiError> {
     let mut tokens = Vec::new();
     for text in texts {
         let refused = |error: TokenError| ApiError::new(error.code(), format!("seen: {error}"));
@@ -219,7 +218,7 @@ async fn take_part(
     app: &App,
     member: &Member,
     deadline: Instant,
-) -> Result<(Group, BTreeMap<ShardId, Position>), ApiError> {
+) -> Result<(ConsumerGroup, BTreeMap<ShardId, Position>), ApiError> {
     for _ in 0..CLAIMS_MAX {
         let group = member.join(app, deadline).await?;
         let share = group.share_of(&member.name);

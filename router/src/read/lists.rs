@@ -1,8 +1,8 @@
 //! Lists that are distributed over all shards, read shard after shard, in key order.
 
 use platbook_protocol::map::Shard;
-use platbook_protocol::rpc::{List, ListKind, QuarantineRecord};
-use platbook_protocol::vetting::suspects::{ListPage, SuspectReason};
+use platbook_protocol::register::SuspectReason;
+use platbook_protocol::rpc::{List, ListKind, ListPage, QuarantineRecord};
 use platbook_protocol::{ListingId, ShardId, Slot, TimeMs, codec};
 use tokio::time::Instant;
 

@@ -14,12 +14,12 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::agreement::calls::Difference;
+use platbook_protocol::command::{Operations, Response};
 use platbook_protocol::follow::Follow;
-use platbook_protocol::op::OpIter;
 use platbook_protocol::ordering::ResolveOrdering;
 use platbook_protocol::rpc::{
-    GetDictionary, GetMap, List, ListKind, Listed, MapAnswer, NodeStatus, Propose, Proposed,
-    PutDictionary, ReadRegisters, ReadRows, ReadZipState, ReplicaStatus, RpcError, Scan,
+    GetDictionary, GetMap, List, ListKind, ListPage, MapAnswer, NodeStatus, Propose, PutDictionary,
+    ReadRegisters, ReadRows, ReadZipState, ReplicaStatus, RpcError, Scan,
 };
 use platbook_protocol::time::TimeAnswer;
 use platbook_protocol::{NodeId, Seq, ShardId, Slot, TimeMs, codec};
@@ -291,15 +291,15 @@ fn map(state: &State, body: &Bytes, leader: NodeId) -> Response<Body> {
     encoded(&Ok::<_, RpcError>(MapAnswer { map, leaders, dictionary }))
 }
 
-fn propose(state: &mut State, body: &Bytes) -> Proposed {
+fn propose(state: &mut State, body: &Bytes) -> Response {
     let asked: Propose<'_> = codec::decode_versioned_borrowed(body).expect("encoded");
-    let ops = OpIter::new(asked.ops).map(|op| op.expect("the router encodes operations"));
+    let ops = Operations::proposed(asked.ops).map(|op| op.expect("the router encodes operations"));
     let outcomes: Vec<_> = ops.map(|op| state.apply(op)).collect();
     assert_eq!(outcomes.len(), asked.count as usize);
-    Proposed { outcomes }
+    Response::new(outcomes)
 }
 
-fn list(state: &State, body: &Bytes) -> Listed {
+fn list(state: &State, body: &Bytes) -> ListPage {
     let asked: List = codec::decode(body).expect("encoded");
     let is_here = |key: &str| {
         let shard = state.map.shard_of(Slot::of(key.as_bytes())).expect("all slots are owned");
@@ -309,12 +309,12 @@ fn list(state: &State, body: &Bytes) -> Listed {
     match asked.kind {
         ListKind::Quarantine => {
             let found = state.quarantine.iter().filter(|(key, _)| is_here(key)).take(limit);
-            Listed::Quarantine(found.map(|(k, v)| (k.clone(), v.clone())).collect())
+            ListPage::Quarantine(found.map(|(k, v)| (k.clone(), v.clone())).collect())
         }
         ListKind::Suspects => {
             let found = state.suspects.iter().filter(|(key, _)| is_here(key)).take(limit);
             let entry = |(k, (why, at)): (&String, &(_, TimeMs))| (k.clone(), *why, *at);
-            Listed::Suspects(found.map(entry).collect())
+            ListPage::Suspects(found.map(entry).collect())
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use platbook_protocol::command::{Operation, Outcome};
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
-use platbook_protocol::op::{Op, OpOutcome};
 use platbook_protocol::read_by_id::ListingView;
-use platbook_protocol::register::{Context, Recreate, Register, Suspicion};
+use platbook_protocol::register::{Context, Recreate, Register, SuspectReason};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::{QuarantineRecord, RegisterView, RowView, Scan, ZipState, scan};
 use platbook_protocol::summary::Matcher;
@@ -28,7 +28,7 @@ pub(crate) struct State {
     zip_seqs: BTreeMap<Zip, Seq>,
     shard_seqs: BTreeMap<ShardId, Seq>,
     pub(crate) quarantine: BTreeMap<String, QuarantineRecord>,
-    pub(crate) suspects: BTreeMap<String, (Suspicion, TimeMs)>,
+    pub(crate) suspects: BTreeMap<String, (SuspectReason, TimeMs)>,
     /// Dictionaries by id, from 1.
     pub(crate) dictionaries: Vec<Vec<u8>>,
     /// Writes with a revision below this horizon expire.
@@ -67,10 +67,11 @@ impl State {
     }
 
     /// Applies one operation, as a shard would.
-    pub(crate) fn apply(&mut self, op: Op<'_>) -> OpOutcome {
+    pub(crate) fn apply(&mut self, op: Operation<'_>) -> Outcome {
         match op {
             // Only admit the message. The router performs the remaining steps.
-            Op::Admit { id, admission, .. } | Op::Deliver { id, admission, .. } => {
+            Operation::Admit(one) | Operation::Deliver(one) => {
+                let id = one.id;
                 let context = Context {
                     clock: self.clock.wall(),
                     skew_ms: 300_000,
@@ -79,52 +80,54 @@ impl State {
                     register_horizon: self.register_horizon,
                 };
                 let mut register = self.registers.get(id).cloned().unwrap_or_default();
-                let admitted = register.admit(admission, &context);
+                let admitted = register.admit(one.admission(), one.tag, &context);
                 if !register.is_unknown() {
                     self.registers.insert(id.to_string(), register);
                 }
                 if let Some(why) = admitted.suspect {
                     self.suspects.insert(id.to_string(), (why, context.clock));
                 }
-                OpOutcome::Admitted(admitted)
+                Outcome::Admitted(admitted)
             }
-            Op::Write { id, zip, revision, digest, body } => {
+            Operation::Write { id, zip, revision, digest, body, .. } => {
                 let key = (zip, id.to_string());
                 let known = self.rows.get(&key).map(|stored| stored.row);
                 let (outcome, effect) = row::write_fenced(known, revision, digest, self.horizon);
                 let (summary, frame) = (body.summary.to_vec(), body.frame.to_vec());
                 self.put(key, effect, summary, frame);
-                OpOutcome::Written(outcome)
+                Outcome::Written(outcome)
             }
-            Op::Erase { id, zip, revision, .. } => {
+            Operation::Erase { id, zip, revision, .. } => {
                 let key = (zip, id.to_string());
                 let known = self.rows.get(&key).map(|stored| stored.row);
                 let effect = row::erase(known, revision, self.clock.wall());
                 self.put(key, effect, Vec::new(), Vec::new());
-                OpOutcome::Erased
+                Outcome::Erased
             }
-            Op::Settle { id, revision } => {
+            Operation::Settle { id, revision } => {
                 let register = self.registers.entry(id.to_string()).or_default();
-                OpOutcome::Settled(register.settle(revision))
+                Outcome::Settled(register.settle(revision))
             }
-            Op::Sweep { .. } => OpOutcome::Swept { collected: 0, more: false },
-            Op::Quarantine { message_id, record } => {
+            Operation::Report { .. } => Outcome::Reported,
+            Operation::MigrateRows => Outcome::Migrated { more: false },
+            Operation::Sweep { .. } => Outcome::Swept { collected: 0, more: false },
+            Operation::Quarantine { message_id, record } => {
                 let record = codec::decode(record).expect("the router encodes records");
                 self.quarantine.insert(message_id.to_string(), record);
-                OpOutcome::Noted
+                Outcome::Noted
             }
-            Op::Unquarantine { message_id } => {
+            Operation::Unquarantine { message_id } => {
                 self.quarantine.remove(message_id);
-                OpOutcome::Noted
+                Outcome::Noted
             }
-            Op::ClearSuspect { id } => {
+            Operation::ClearSuspect { id } => {
                 self.suspects.remove(id);
-                OpOutcome::Noted
+                Outcome::Noted
             }
             // Consumer groups are tested with real nodes.
-            Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. } => {
-                OpOutcome::WrongShard
-            }
+            Operation::Claim { .. }
+            | Operation::Acknowledge { .. }
+            | Operation::ForgetOffset { .. } => Outcome::WrongShard,
         }
     }
 

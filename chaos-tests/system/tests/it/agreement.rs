@@ -6,10 +6,11 @@ use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::operator::now_ms;
 use platbook_parser::{Clocks, Parser, Prepared};
+use platbook_protocol::command::{Operation, Response};
 use platbook_protocol::frame::Compressor;
-use platbook_protocol::op::{Op, OpList};
+use platbook_protocol::op::OpList;
 use platbook_protocol::register::Message;
-use platbook_protocol::rpc::{Propose, Proposed, RpcError};
+use platbook_protocol::rpc::{Propose, RpcError};
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, TimeMs, Zip, codec};
 use serde_json::{Value, json};
 
@@ -63,13 +64,20 @@ impl Site {
         };
         let (revision, digest) = (Revision::at(TimeMs(decided_ms)), upsert.version.digest);
         let mut ops = OpList::default();
-        ops.push(&Op::Write { id, zip: self.zip, revision, digest, body: body.as_body() });
+        ops.push(&Operation::Write {
+            id,
+            zip: self.zip,
+            revision,
+            digest,
+            body: body.as_body(),
+            cause: None,
+        });
         let request =
             Propose { shard: ShardId(2), deadline_ms: 30_000, count: 1, ops: ops.bytes() };
         let (node, headers) = (&self.cluster.node_addresses[0], [("platbook-protocol", "1")]);
         let response = http::post(node, "/rpc/propose", &headers, codec::encode(&request)).await;
         let proposed =
-            codec::decode::<Result<Proposed, RpcError>>(&response.expect("a response").body);
+            codec::decode::<Result<Response, RpcError>>(&response.expect("a response").body);
         proposed.expect("a result").expect("the row is written");
     }
 

@@ -7,10 +7,11 @@ use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_parser::{Clocks, Parser, Prepared, PreparedBody};
+use platbook_protocol::command::{Operation, Response, Submission};
 use platbook_protocol::frame::Compressor;
-use platbook_protocol::op::{Op, OpList};
+use platbook_protocol::op::OpList;
 use platbook_protocol::register::Admission;
-use platbook_protocol::rpc::{Propose, Proposed, RpcError};
+use platbook_protocol::rpc::{Propose, RpcError};
 use platbook_protocol::{ListingId, Revision, ShardId, TimeMs, codec};
 use serde_json::{Value, json};
 
@@ -87,11 +88,15 @@ async fn abandon(cluster: &Cluster, sent: u64, listing: &Value, keep_body: bool)
             .expect("a frame");
     let admission = Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body };
     let mut ops = OpList::default();
-    ops.push(&Op::Admit { id, admission, body: body.as_ref().map(PreparedBody::as_body) });
+    ops.push(&Operation::Admit(Submission::new(
+        id,
+        admission,
+        body.as_ref().map(PreparedBody::as_body),
+    )));
     let request = Propose { shard: ShardId(1), deadline_ms: 30_000, count: 1, ops: ops.bytes() };
     let (node, headers) = (&cluster.node_addresses[0], [("platbook-protocol", "1")]);
     let response = http::post(node, "/rpc/propose", &headers, codec::encode(&request)).await;
-    let proposed = codec::decode::<Result<Proposed, RpcError>>(&response.expect("a response").body);
+    let proposed = codec::decode::<Result<Response, RpcError>>(&response.expect("a response").body);
     proposed.expect("a result").expect("the message is admitted");
 }
 

@@ -8,12 +8,13 @@ use platbook_chaos_tests::rewind::processes::Processes;
 use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, beside, http, wait};
 use platbook_client::group::{Batch, GroupOptions};
+use platbook_protocol::command::{Operation, Response};
 use platbook_protocol::frame::{Compressor, Dictionary};
 use platbook_protocol::history::calls::{DictionaryName, ProposeNamed};
 use platbook_protocol::level::{LEVELS_HEADER, Levels};
-use platbook_protocol::op::{Body, Op, OpList};
+use platbook_protocol::op::{Body, OpList};
 use platbook_protocol::problem::Code;
-use platbook_protocol::rpc::{Propose, Proposed, RpcError};
+use platbook_protocol::rpc::{Propose, RpcError};
 use platbook_protocol::{Digest, Revision, ShardId, Zip, codec};
 
 use crate::installation::{client, report, run};
@@ -42,12 +43,13 @@ async fn assert_foreign_frame_is_refused(cluster: &Cluster) {
     let frame = compressor.compress(listing(0).as_bytes()).expect("a frame");
     let (zip, revision, digest) = (Zip::Unknown, Revision(1), Digest([0; 16]));
     let mut ops = OpList::default();
-    ops.push(&Op::Write {
+    ops.push(&Operation::Write {
         id: "F",
         zip,
         revision,
         digest,
         body: Body { summary: &[], frame: &frame },
+        cause: None,
     });
     let propose = Propose { shard: ShardId(1), deadline_ms: 5_000, count: 1, ops: ops.bytes() };
     let named = ProposeNamed { dictionaries: vec![DictionaryName::of(&dictionary)], propose };
@@ -57,10 +59,10 @@ async fn assert_foreign_frame_is_refused(cluster: &Cluster) {
         http::post(&cluster.node_addresses[0], path, &headers, body).await.expect("a response").body
     };
     let plain = call("/rpc/propose", codec::encode(&propose)).await;
-    let refusal = codec::decode::<Result<Proposed, RpcError>>(&plain).expect("a valid response");
+    let refusal = codec::decode::<Result<Response, RpcError>>(&plain).expect("a valid response");
     assert!(refusal.is_err_and(|error| error.to_string().contains("dictionary 1")));
     let named = call("/rpc/propose-named", codec::encode(&named)).await;
-    assert_eq!(codec::decode::<Result<Option<Proposed>, RpcError>>(&named), Ok(Ok(None)));
+    assert!(matches!(codec::decode::<Result<Option<Response>, RpcError>>(&named), Ok(Ok(None))));
 }
 
 #[tokio::test]

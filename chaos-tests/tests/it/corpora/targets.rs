@@ -5,11 +5,11 @@ use base64::Engine;
 use platbook_input::{Input, Layout, Options, ShapeError};
 use platbook_parser::forward::ListingDigest;
 use platbook_parser::{Parsed, Parser, minify};
+use platbook_protocol::command::{Operations, Response};
 use platbook_protocol::follow::{Follow, FollowStart, NewestChange};
 use platbook_protocol::frame::{Decompressor, FrameHead};
 use platbook_protocol::late::stream::{decode_message, split_record};
 use platbook_protocol::map::ShardMap;
-use platbook_protocol::op::{OpIter, OpOutcome};
 use platbook_protocol::records::{self, Record};
 use platbook_protocol::summary::Summary;
 use platbook_protocol::token::Token;
@@ -56,7 +56,7 @@ fn rpc(input: &[u8]) {
         5 => drop(codec::decode::<Follow>(bytes)),
         6 => drop(codec::decode::<Result<FollowStart, rpc::RpcError>>(bytes)),
         7 => drop((decode_message(bytes), split_record(bytes))),
-        8 => drop(codec::decode::<rpc::Listed>(bytes)),
+        8 => drop(codec::decode::<rpc::ListPage>(bytes)),
         9 => {
             if let Ok(map) = codec::decode::<ShardMap>(bytes) {
                 let again: ShardMap =
@@ -64,7 +64,7 @@ fn rpc(input: &[u8]) {
                 assert_eq!(again, map);
             }
         }
-        10 => drop(codec::decode::<Result<OpOutcome, rpc::RpcError>>(bytes)),
+        10 => drop(codec::decode::<Result<Response, rpc::RpcError>>(bytes)),
         _ => {
             drop(codec::decode::<NewestChange>(bytes));
             drop(codec::decode::<rpc::NodeStatus>(bytes));
@@ -75,7 +75,7 @@ fn rpc(input: &[u8]) {
 
 /// Checks that every replica can decode the operations that pass validation.
 fn ops(bytes: &[u8]) {
-    let read = OpIter::new(bytes).take_while(Result::is_ok).count();
+    let read = Operations::proposed(bytes).take_while(Result::is_ok).count();
     match platbook_engine::command::check_ops(bytes) {
         Ok(count) => assert_eq!(count as usize, read, "a valid operation failed to decode"),
         Err(error) => assert!(!error.to_string().is_empty()),

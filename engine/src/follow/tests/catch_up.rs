@@ -17,7 +17,7 @@ impl Fixture {
     /// Collects expired tombstones.
     fn sweep(&mut self, collect_max: u32) {
         let mut list = OpList::default();
-        list.push(&Op::Sweep { collect_max });
+        list.push(&Operation::Sweep { collect_max });
         self.ops(&list);
     }
 }

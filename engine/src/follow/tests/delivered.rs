@@ -1,5 +1,6 @@
 //! Tests of the changes produced by `Deliver` operations.
 
+use platbook_protocol::command::Submission;
 use platbook_protocol::register::{Admission, Message, Upsert, Version};
 
 use super::*;
@@ -9,7 +10,7 @@ fn push(list: &mut OpList, message: Message, frame: Option<&[u8]>) {
     let (floor, if_match, keep_body) = (Revision(0), None, false);
     let admission = Admission { message, queued_at, floor, if_match, keep_body };
     let body = frame.map(|frame| Body { summary: b"summary", frame });
-    list.push(&Op::Deliver { id: "a", admission, body });
+    list.push(&Operation::Deliver(Submission::new("a", admission, body)));
 }
 
 fn upsert(sent: u64, zip: Zip, body: u8) -> Message {

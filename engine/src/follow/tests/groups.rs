@@ -11,7 +11,7 @@ impl Fixture {
         let start = token::Position::Follow { seq: Seq(seq) };
         let claim = codec::encode(&Claim { origin: 1, generation: 1, start, lease });
         let mut list = OpList::default();
-        list.push(&Op::Claim { group: name, claim: &claim });
+        list.push(&Operation::Claim { group: name, claim: &claim });
         self.ops(&list);
     }
 

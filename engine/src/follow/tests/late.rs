@@ -1,14 +1,13 @@
 //! Tests of origins and late reports.
 
-use platbook_protocol::command::{Header, Operation, Submission};
+use platbook_protocol::command::{Header, Operation, Outcome, Submission};
 use platbook_protocol::history::Era;
 use platbook_protocol::late::{Dating, Purpose, Received};
 use platbook_protocol::level::Level;
-use platbook_protocol::op::OpOutcome;
-use platbook_protocol::register::{Admission, Message, Settled, Upsert, Version};
+use platbook_protocol::register::{Admission, Message, Upsert, Version};
 
 use super::*;
-use crate::store::Applied;
+use crate::store::Reply;
 
 fn upsert(sent: u64, body: u8) -> Received {
     let sent = TimeMs(sent);
@@ -24,7 +23,7 @@ fn deliveries(messages: &[(Received, Option<&[u8]>)]) -> OpList {
         let body = frame.map(|frame| Body { summary: b"summary", frame });
         let dating = Some(Dating { received, purpose: Purpose::Ordinary });
         let submission = Submission { dating, ..Submission::new("a", admission, body) };
-        Operation::Deliver(submission).encode_into(&mut list, Level::NEWEST);
+        list.push(&Operation::Deliver(submission));
     }
     list
 }
@@ -36,7 +35,7 @@ fn a_late_version_is_reported_with_its_body_and_leaves_the_row_alone() {
     f.ops(&deliveries(&[(first, Some(b"500")), (back, None)]));
     let (rows, register) = (f.rows(), f.store.register("a").unwrap());
     let refused = f.ops(&deliveries(&[(cut, None)]));
-    assert_eq!(refused, [Applied::Ops(vec![OpOutcome::Settled(Settled::NotCurrent)])]);
+    assert_eq!(refused, [Reply::Outcomes(vec![Outcome::BodyNeeded])]);
     assert_eq!(f.store.applied().seq, Seq(1));
     f.ops(&deliveries(&[(cut, Some(b"480"))]));
     assert_eq!((f.rows(), f.store.register("a").unwrap()), (rows, register));

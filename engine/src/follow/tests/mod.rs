@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use platbook_protocol::command::{Header, Operation};
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::op::{Body, Op, OpList, Stamp};
+use platbook_protocol::history::Era;
+use platbook_protocol::level::Level;
+use platbook_protocol::op::{Body, OpList, Stamp};
 use platbook_protocol::register::Recreate;
 use platbook_protocol::{Digest, ReplicaId, Revision, Slot, SlotRange, Zip};
 use rand::rngs::StdRng;
@@ -14,7 +17,6 @@ use tokio::sync::oneshot;
 
 use super::events::ENTRIES_MAX;
 use super::*;
-use crate::command;
 use crate::log::faults::FaultyFiles;
 use crate::log::{LogConfig, SharedLog, WriterKind};
 use crate::store::{
@@ -88,20 +90,30 @@ impl Fixture {
                 Some(frame) => {
                     let digest = *blake3::hash(frame).as_bytes().first_chunk().unwrap();
                     let body = Body { summary: b"summary", frame };
-                    Op::Write { id, zip: *zip, revision, digest: Digest(digest), body }
+                    Operation::Write {
+                        id,
+                        zip: *zip,
+                        revision,
+                        digest: Digest(digest),
+                        body,
+                        cause: None,
+                    }
                 }
-                None => Op::Erase { id, zip: *zip, revision, moved_to: None },
+                None => Operation::Erase { id, zip: *zip, revision, moved_to: None, cause: None },
             });
         }
         self.ops(&list);
     }
 
     /// Applies operations as one entry.
-    fn ops(&mut self, list: &OpList) -> Vec<crate::store::Applied> {
-        self.stamped(|stamp| command::ops(stamp, &[list.bytes()]))
+    fn ops(&mut self, list: &OpList) -> Vec<crate::store::Reply> {
+        self.stamped(|stamp| {
+            let (level, era) = (Level::FIRST, Era::default());
+            Header { level, stamp, marker_retention_ms: 0, era }.encode_batch(&[list.bytes()])
+        })
     }
 
-    fn stamped(&mut self, encode: impl FnOnce(Stamp) -> Bytes) -> Vec<crate::store::Applied> {
+    fn stamped(&mut self, encode: impl FnOnce(Stamp) -> Bytes) -> Vec<crate::store::Reply> {
         let stamp = Stamp {
             clock: TimeMs(self.clock),
             skew_ms: 1000,
@@ -112,14 +124,14 @@ impl Fixture {
         let index = self.log.records.len() as u64;
         let position = Position { term: 1, index };
         self.log.records.push(Record { term: 1, index, kind: 2, payload: payload.clone() });
-        self.store.apply(vec![Entry { position, body: EntryBody::Command(payload) }]).unwrap()
+        self.store.apply(&[Entry { position, body: EntryBody::Command(payload) }]).unwrap()
     }
 
     fn blank(&mut self) {
         let position = Position { term: 1, index: self.log.records.len() as u64 };
         let record = Record { term: 1, index: position.index, kind: 0, payload: Bytes::new() };
         self.log.records.push(record);
-        self.store.apply(vec![Entry { position, body: EntryBody::Blank }]).unwrap();
+        self.store.apply(&[Entry { position, body: EntryBody::Blank }]).unwrap();
     }
 
     /// Applies a random entry, which is blank or has writes, identical rewrites and erasures.

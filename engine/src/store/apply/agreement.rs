@@ -7,8 +7,7 @@ use platbook_protocol::correction::is_correction;
 use platbook_protocol::history::Era;
 use platbook_protocol::id::check_listing_id;
 use platbook_protocol::op::{Body, Stamp};
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::vetting::suspects::SuspectReason;
+use platbook_protocol::register::{Register, SuspectReason};
 use platbook_protocol::{Revision, TimeMs};
 
 use super::ApplyBatch;
@@ -83,7 +82,7 @@ impl ApplyBatch<'_> {
             }
             (None, _) => {}
         }
-        let digest = |one: &RegisterState| one.upsert.map(|upsert| upsert.version.digest);
+        let digest = |one: &Register| one.upsert.map(|upsert| upsert.version.digest);
         let sketch = before.sketch.filter(|_| digest(&before.register) == digest(&register));
         let is_half_written = realigned.is_half_written;
         let after = RegisterRecord { register, is_half_written, sketch, ..before.clone() };

@@ -5,8 +5,7 @@ use bincode::Decode;
 use platbook_protocol::command::Outcome;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest};
 use platbook_protocol::group::roster::GROUPS_MAX;
-use platbook_protocol::group::state::{Group, GroupResult};
-use platbook_protocol::group::{Claim, GroupChange, GroupOutcome, OffsetOutcome};
+use platbook_protocol::group::{Claim, ConsumerGroup, GroupChange, GroupOutcome, OffsetOutcome};
 use platbook_protocol::lineage::add_born;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::Position;
@@ -27,11 +26,10 @@ impl ApplyBatch<'_> {
         now: TimeMs,
         index: u64,
     ) -> Result<GroupOutcome, StoreError> {
-        let known =
-            self.overlay.get(&Key::Group(self.shard, name), group::decode)?.map(Group::from);
+        let known = self.overlay.get(&Key::Group(self.shard, name), group::decode)?;
         // A router sends this command until it learns that the format level has been raised.
         if let Some(owned) = known.as_ref().filter(|group| group.owner().is_some()) {
-            return Ok(GroupOutcome::Taken(Box::new(owned.clone().into_released())));
+            return Ok(GroupOutcome::Taken(Box::new(owned.clone())));
         }
         self.add_new_shards(known.as_ref(), &mut change)?;
         // Add 1 because a log may start at index 0, and generation 0 means none.
@@ -46,8 +44,7 @@ impl ApplyBatch<'_> {
         now: TimeMs,
         index: u64,
     ) -> Result<GroupOutcome, StoreError> {
-        let known =
-            self.overlay.get(&Key::Group(self.shard, name), group::decode)?.map(Group::from);
+        let known = self.overlay.get(&Key::Group(self.shard, name), group::decode)?;
         if let GroupAction::Change(change) | GroupAction::Restart(change) = &mut request.action {
             self.add_new_shards(known.as_ref(), change)?;
         }
@@ -59,9 +56,8 @@ impl ApplyBatch<'_> {
         &mut self,
         name: &str,
         is_new: bool,
-        result: GroupResult,
+        outcome: GroupOutcome,
     ) -> Result<GroupOutcome, StoreError> {
-        let outcome = result.into_released();
         if is_new && matches!(outcome, GroupOutcome::Stands(_)) {
             let all = key::groups_range(self.shard);
             if self.overlay.keys(&all, GROUPS_MAX)?.len() >= GROUPS_MAX {
@@ -81,7 +77,7 @@ impl ApplyBatch<'_> {
     /// shards explicitly.
     fn add_new_shards(
         &self,
-        known: Option<&Group>,
+        known: Option<&ConsumerGroup>,
         change: &mut GroupChange,
     ) -> Result<(), StoreError> {
         let (settings, start) = match (change, known) {

@@ -7,8 +7,8 @@ use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::future::{Screening, StoredRegister};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
+use platbook_protocol::register::SuspectReason;
 use platbook_protocol::time::CLOCK_ERROR_MS_MAX;
-use platbook_protocol::vetting::suspects::SuspectReason;
 
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;

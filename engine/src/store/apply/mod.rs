@@ -32,11 +32,11 @@ use platbook_protocol::{ShardId, Slot, SlotRange};
 
 use self::overlay::Overlay;
 use self::totals::Totals;
+use super::Reply;
 use super::contents::ledger::Ledger;
 use super::db::{Batch, Db, MayWait};
 use super::headcount::Headcount;
 use super::key::Key;
-use super::reply::Reply;
 use super::value::effects::{Effect, EffectsRecord};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
@@ -144,7 +144,7 @@ impl<'a> ApplyBatch<'a> {
             }
             EntryBody::Command(payload) => {
                 let command = Command::decode(payload)
-                    .map_err(|error| self.bad_entry(index, CommandError::of(error)))?;
+                    .map_err(|error| self.bad_entry(index, error.into()))?;
                 self.command(index, command)?
             }
         };

@@ -8,9 +8,9 @@ use platbook_protocol::late::{Dating, Purpose, Received, Rule};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Stamp};
 use platbook_protocol::planted::OrderingBug;
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admitted, Context, Decision, Label, Message, Settled};
-use platbook_protocol::vetting::suspects::SuspectReason;
+use platbook_protocol::register::{
+    Admitted, Context, Decision, Label, Message, Register, Settled, SuspectReason,
+};
 use platbook_protocol::vetting::{Vetted, vet};
 use platbook_protocol::{Revision, Seq, TimeMs};
 
@@ -28,7 +28,7 @@ use crate::store::value::unconfirmed::Unconfirmed;
 pub(super) struct Decided {
     before: RegisterRecord,
     pub(super) admitted: Admitted,
-    pub(super) register: RegisterState,
+    pub(super) register: Register,
     message: Message,
     trail: Trail,
     finding: Option<Finding>,
@@ -165,7 +165,7 @@ impl<'a> ApplyBatch<'a> {
     }
 
     /// Has the leader check the row of a decision that only its sender can complete.
-    fn note_unconfirmed(&mut self, id: &str, register: &RegisterState) {
+    fn note_unconfirmed(&mut self, id: &str, register: &Register) {
         if let Some(zip) = register.zip.filter(|_| register.alive && !register.held)
             && self.state.is_level_5()
             && !OrderingBug::NeverConfirmed.is_planted_for_test()
@@ -220,8 +220,8 @@ impl<'a> ApplyBatch<'a> {
     fn hold(
         &mut self,
         id: &str,
-        before: &RegisterState,
-        after: &RegisterState,
+        before: &Register,
+        after: &Register,
         message: &Message,
         body: Option<Body<'a>>,
     ) {
@@ -243,7 +243,7 @@ impl<'a> ApplyBatch<'a> {
         &mut self,
         id: &str,
         before: &RegisterRecord,
-        (register, is_half_written): (RegisterState, bool),
+        (register, is_half_written): (Register, bool),
         clock: TimeMs,
     ) {
         let after = RegisterRecord { register, is_half_written, ..before.clone() };

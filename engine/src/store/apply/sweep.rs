@@ -4,8 +4,8 @@
 
 use platbook_protocol::command::Outcome;
 use platbook_protocol::op::Stamp;
+use platbook_protocol::register::SuspectReason;
 use platbook_protocol::time::advance_retention;
-use platbook_protocol::vetting::suspects::SuspectReason;
 use platbook_protocol::{TimeMs, row};
 
 use super::ApplyBatch;

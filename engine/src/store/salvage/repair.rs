@@ -12,10 +12,9 @@
 use platbook_protocol::frame::FrameHead;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::Body;
-use platbook_protocol::register::state::RegisterState;
+use platbook_protocol::register::{Register, SuspectReason};
 use platbook_protocol::row::Row;
 use platbook_protocol::slot::hash;
-use platbook_protocol::vetting::suspects::SuspectReason;
 use platbook_protocol::{Revision, Slot, TimeMs, Zip};
 
 use super::assemble::{SalvageReport, SalvagedShard, clear, rewrite};
@@ -224,7 +223,7 @@ impl Repair<'_> {
         &mut self,
         id: &str,
         before: &RegisterRecord,
-        register: RegisterState,
+        register: Register,
         loss: Option<Loss>,
     ) -> Result<(), StoreError> {
         if register == before.register {

@@ -5,8 +5,7 @@
 //! rewritten to describe that body, with timestamps below those of any lost message, so that
 //! redelivery or reconciliation can still apply the message.
 
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Upsert, Version};
+use platbook_protocol::register::{Register, Upsert, Version};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 
 /// A surviving body: a live row, or the body held by the register.
@@ -27,7 +26,7 @@ pub(super) enum Loss {
 
 /// Settles `register`, and returns the only body to keep and the loss, if any.
 pub(super) fn resolve(
-    register: &mut RegisterState,
+    register: &mut Register,
     candidates: impl Iterator<Item = Candidate>,
 ) -> (Option<Candidate>, Option<Loss>) {
     register.settle(register.revision);

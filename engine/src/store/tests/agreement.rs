@@ -1,26 +1,25 @@
 //! Tenures, the repair of registers, and the progress of a comparison.
 
 use platbook_protocol::agreement::calls::{ComparisonCursor, Realignment};
+use platbook_protocol::register::SuspectReason;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::row::Row;
-use platbook_protocol::vetting::suspects::SuspectReason;
 
 use super::*;
 use crate::store::MayWait;
 use crate::store::agreement::{
     DueComparison, comparison_page, decode, due_comparison, encode, expectation, tenures,
 };
-use crate::store::lists::suspects;
 
 impl Fixture {
-    fn in_era(&mut self, (level, era): (u32, u32), clock: u64, op: Op<'_>) {
+    fn in_era(&mut self, (level, era): (u32, u32), clock: u64, op: Operation<'_>) {
         let mut list = OpList::default();
         list.push(&op);
         self.push(batch_at(level, era, stamp(clock), &list));
     }
 
     fn order(&mut self, clock: u64, repair: Repair) {
-        self.push(EntryBody::Command(command::repairs(stamp(clock), &[repair])));
+        self.push(EntryBody::Command(Command::Repairs(stamp(clock), vec![repair]).encode()));
     }
 
     /// Returns a shard in which the listing "a" was written and deleted at `NOW`.
@@ -28,7 +27,7 @@ impl Fixture {
         let mut f = Fixture::new();
         f.in_era((8, 1), NOW, admit("a", upsert(ZIP_A, NOW, b"old")));
         f.in_era((8, 1), NOW, admit("a", Message::Delete { sent: TimeMs(NOW + 1) }));
-        f.in_era((8, 1), NOW, Op::Settle { id: "a", revision: Revision(at(NOW) + 1) });
+        f.in_era((8, 1), NOW, Operation::Settle { id: "a", revision: Revision(at(NOW) + 1) });
         f
     }
 
@@ -78,7 +77,7 @@ fn a_deleted_listing_loses_its_row_only_if_the_log_has_the_entry_that_wrote_it()
         let register = expectation(&f.shard, "a").unwrap().register;
         assert_eq!((register.alive, register.old.contains(&ZIP_A)), (!is_erased, is_erased));
         assert_eq!(register.revision.0, at(written) + u64::from(is_erased));
-        let reasons = suspects(&f.shard, None, 9, Some).unwrap().into_iter().map(|it| it.1);
+        let reasons = f.shard.suspects(None, 9).unwrap().into_iter().map(|it| it.1);
         assert!(reasons.eq((!is_erased).then_some(SuspectReason::Diverged)));
         f.hash();
     }
@@ -98,8 +97,8 @@ fn a_comparison_survives_a_split_and_ignores_the_progress_of_an_earlier_one() {
     let (child, replica) = (ShardId(4), ReplicaId(10));
     let slots = SlotRange { first: Slot(0x8000), last: ALL.last };
     let replicas = vec![(REPLICA, replica)];
-    let split = command::SplitShard { child, slots, replicas, membership: Vec::new() };
-    f.push(EntryBody::Command(command::split(&split)));
+    let split = Split { child, slots, replicas, membership: Vec::new() };
+    f.push(EntryBody::Command(Command::Split(split).encode()));
     let child = f.store.shard(child, Some(slots), replica).unwrap();
     f.order(NOW + 5, Repair::Compared { begun: TimeMs(NOW + 3), next: None });
     assert_eq!(due_comparison(&f.shard, MayWait::Yes).unwrap(), None);
@@ -129,7 +128,7 @@ fn pages_of_any_size_visit_every_row_and_live_register_once() {
         expected.sort_by(|one, other| one.0.cmp(&other.0));
         assert_eq!((rows.len(), &rows), (20, &expected));
         if keys_max == 1_000 {
-            f.in_era((8, 1), NOW, command::MIGRATE_ROWS);
+            f.in_era((8, 1), NOW, Operation::MigrateRows);
             assert!(f.shard.is_migrated().unwrap());
         }
     }

@@ -14,7 +14,7 @@ use crate::store::Change;
 #[test]
 fn a_row_is_written_replaced_and_erased_and_each_is_a_change() {
     let mut f = Fixture::new();
-    let done = OpOutcome::Written(WriteOutcome::Done);
+    let done = Outcome::Written(WriteOutcome::Done);
     assert_eq!(f.op(NOW, write("A", ZIP_A, at(NOW), b"one")), done);
     let live = |n, body: &[u8]| Row::Live { revision: Revision(n), digest: digest(body) };
     let view = RowView {
@@ -37,9 +37,14 @@ fn a_row_is_written_replaced_and_erased_and_each_is_a_change() {
     let state = f.shard.zip_state(ZIP_A).unwrap();
     assert_eq!(state, ZipState { count: 2, bytes: 12, seq: Seq(3), shard_seq: Seq(4) });
 
-    let moved =
-        Op::Erase { id: "A", zip: ZIP_A, revision: Revision(at(NOW + 2)), moved_to: Some(ZIP_B) };
-    assert_eq!(f.op(NOW + 2, moved), OpOutcome::Erased);
+    let moved = Operation::Erase {
+        id: "A",
+        zip: ZIP_A,
+        revision: Revision(at(NOW + 2)),
+        moved_to: Some(ZIP_B),
+        cause: None,
+    };
+    assert_eq!(f.op(NOW + 2, moved), Outcome::Erased);
     let state = f.shard.zip_state(ZIP_A).unwrap();
     assert_eq!(state, ZipState { count: 1, bytes: 1, seq: Seq(5), shard_seq: Seq(5) });
 
@@ -93,10 +98,10 @@ fn operations_of_one_batch_see_each_other() {
             admit("A", upsert(ZIP_A, NOW, b"one")),
         ],
     );
-    assert_eq!(outcomes[2], OpOutcome::Written(WriteOutcome::Superseded));
+    assert_eq!(outcomes[2], Outcome::Written(WriteOutcome::Superseded));
     assert_eq!(f.shard.zip_state(ZIP_A).unwrap().count, 0);
     assert_eq!(outcomes[3..].len(), 2);
-    let OpOutcome::Admitted(second) = &outcomes[4] else { panic!("{outcomes:?}") };
+    let Outcome::Admitted(second) = &outcomes[4] else { panic!("{outcomes:?}") };
     assert_eq!(second.label, platbook_protocol::register::Label::Duplicate);
 }
 
@@ -110,11 +115,11 @@ fn a_slot_of_another_shard_is_refused_without_effect() {
             write("A", ZIP_A, at(NOW), b"mine"),
             write("A", ZIP_B, at(NOW), b"foreign"),
             admit("A", upsert(ZIP_A, NOW, b"mine")),
-            Op::Unquarantine { message_id: "m" },
+            Operation::Unquarantine { message_id: "m" },
         ],
     );
-    assert_eq!(outcomes[0], OpOutcome::Written(WriteOutcome::Done));
-    assert_eq!(outcomes[1..], vec![OpOutcome::WrongShard; 3]);
+    assert_eq!(outcomes[0], Outcome::Written(WriteOutcome::Done));
+    assert_eq!(outcomes[1..], vec![Outcome::WrongShard; 3]);
     assert_eq!(f.shard.row(ZIP_B, "A", false).unwrap(), None);
 }
 
@@ -132,10 +137,10 @@ fn a_move_is_unsettled_until_it_is_settled() {
     assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), seen, 10).unwrap(), []);
 
     let revision = f.shard.register("A").unwrap().unwrap().revision;
-    let old = Op::Settle { id: "A", revision: Revision(1) };
-    assert_eq!(f.op(NOW + 2, old), OpOutcome::Settled(Settled::NotCurrent));
-    let settle = Op::Settle { id: "A", revision };
-    assert_eq!(f.op(NOW + 2, settle), OpOutcome::Settled(Settled::Done));
+    let old = Operation::Settle { id: "A", revision: Revision(1) };
+    assert_eq!(f.op(NOW + 2, old), Outcome::Settled(Settled::NotCurrent));
+    let settle = Operation::Settle { id: "A", revision };
+    assert_eq!(f.op(NOW + 2, settle), Outcome::Settled(Settled::Done));
     assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 10).unwrap(), []);
 }
 
@@ -143,9 +148,10 @@ fn a_move_is_unsettled_until_it_is_settled() {
 fn a_held_body_stays_until_settled_or_superseded() {
     let mut f = Fixture::new();
     let hold = |message, frame| {
-        let Op::Admit { id, admission, .. } = admit("A", message) else { unreachable!() };
+        let id = "A";
+        let admission = admission(message);
         let admission = Admission { keep_body: true, ..admission };
-        Op::Admit { id, admission, body: Some(Body { summary: b"s", frame }) }
+        Operation::Admit(Submission::new(id, admission, Some(Body { summary: b"s", frame })))
     };
     let held = |f: &Fixture| {
         let list = f.shard.unsettled(TimeMs(u64::MAX), None, 10).unwrap();
@@ -160,7 +166,7 @@ fn a_held_body_stays_until_settled_or_superseded() {
     f.op(NOW + 1, hold(upsert(ZIP_A, NOW + 1, b"two"), b"two"));
     assert_eq!(held(&f), [Some(b"two".to_vec())]);
     let revision = f.shard.register("A").unwrap().unwrap().revision;
-    f.op(NOW + 2, Op::Settle { id: "A", revision });
+    f.op(NOW + 2, Operation::Settle { id: "A", revision });
     assert_eq!(held(&f), []);
     f.op(NOW + 3, hold(upsert(ZIP_A, NOW + 3, b"three"), b"three"));
     f.op(NOW + 4, admit("A", upsert(ZIP_A, NOW + 4, b"four")));
@@ -172,12 +178,12 @@ fn a_held_body_stays_until_settled_or_superseded() {
 #[test]
 fn a_rejected_message_creates_no_register() {
     let mut f = Fixture::new();
-    let Op::Admit { id, admission, body } = admit("A", upsert(ZIP_A, NOW, b"one")) else {
-        unreachable!()
-    };
+    let id = "A";
+    let admission = admission(upsert(ZIP_A, NOW, b"one"));
+    let body = None;
     let admission = Admission { if_match: Some(Revision(5)), ..admission };
-    let outcome = f.op(NOW, Op::Admit { id, admission, body });
-    let OpOutcome::Admitted(admitted) = outcome else { panic!("{outcome:?}") };
+    let outcome = f.op(NOW, Operation::Admit(Submission::new(id, admission, body)));
+    let Outcome::Admitted(admitted) = outcome else { panic!("{outcome:?}") };
     assert!(matches!(admitted.decision, Decision::PreconditionFailed { .. }));
     assert_eq!(f.shard.register("A").unwrap(), None);
 }
@@ -194,14 +200,14 @@ fn an_entry_that_cannot_be_read_stops_the_shard_and_has_no_effect() {
         Entry { position: position(1), body: good.clone() },
         Entry { position: position(2), body: bad },
     ];
-    let failed = f.shard.apply(entries).unwrap_err();
+    let failed = f.shard.apply(&entries).unwrap_err();
     assert!(matches!(failed, StoreError::Entry { index: 2, .. }), "{failed}");
     assert_eq!(f.hash(), before);
     for index in [0, 2] {
-        let gap = f.shard.apply(vec![Entry { position: position(index), body: good.clone() }]);
+        let gap = f.shard.apply(&[Entry { position: position(index), body: good.clone() }]);
         assert!(matches!(gap, Err(StoreError::OutOfOrder { expected: 1, .. })));
     }
-    f.shard.apply(vec![Entry { position: position(1), body: good }]).unwrap();
+    f.shard.apply(&[Entry { position: position(1), body: good }]).unwrap();
 }
 
 #[test]
@@ -231,7 +237,7 @@ fn a_change_is_found_in_the_log_by_its_seq() {
     let mut f = Fixture::new();
     for entry in 0..40u64 {
         let ids: Vec<String> = (0..entry % 3).map(|i| format!("{entry}-{i}")).collect();
-        let ops: Vec<Op<'_>> =
+        let ops: Vec<Operation<'_>> =
             ids.iter().map(|id| write(id, ZIP_A, at(NOW), id.as_bytes())).collect();
         f.ops(NOW, &ops);
     }
@@ -268,7 +274,7 @@ fn a_shard_of_another_replica_is_not_opened() {
     fresh.destroy().unwrap();
     let third = store.shard(SHARD, Some(ALL), REPLICA).unwrap();
     let blank = Entry { position: Position { term: 1, index: 0 }, body: EntryBody::Blank };
-    let refused = fresh.apply(vec![blank.clone()]).unwrap_err();
+    let refused = fresh.apply(&[blank.clone()]).unwrap_err();
     assert!(matches!(refused, StoreError::Destroyed { shard: SHARD }));
-    third.apply(vec![blank]).unwrap();
+    third.apply(&[blank]).unwrap();
 }

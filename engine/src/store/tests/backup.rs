@@ -11,22 +11,21 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::command::SplitShard;
 
 const ZIPS: [Zip; 3] = [ZIP_A, ZIP_B, Zip::Unknown];
 const IDS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
-fn apply(shard: &ShardStore, payload: bytes::Bytes) -> Applied {
+fn apply(shard: &ShardStore, payload: bytes::Bytes) -> Reply {
     let index = shard.applied().position.map_or(1, |position| position.index + 1);
     let entry = Entry { position: Position { term: 1, index }, body: EntryBody::Command(payload) };
-    shard.apply(vec![entry]).unwrap().remove(0)
+    shard.apply(&[entry]).unwrap().remove(0)
 }
 
-fn run(shard: &ShardStore, stamp: Stamp, op: Op<'_>) -> OpOutcome {
+fn run(shard: &ShardStore, stamp: Stamp, op: Operation<'_>) -> Outcome {
     let mut list = OpList::default();
     list.push(&op);
-    match apply(shard, command::ops_with_retention(stamp, DAY, &[list.bytes()])) {
-        Applied::Ops(mut outcomes) => outcomes.remove(0),
+    match apply(shard, batch(3, stamp, DAY, &list)) {
+        Reply::Outcomes(mut outcomes) => outcomes.remove(0),
         other => panic!("{other:?}"),
     }
 }
@@ -39,16 +38,20 @@ fn deliver(
     message: Message,
     steps: u32,
 ) -> Option<Label> {
-    let Op::Admit { admission, .. } = admit(id, message) else { unreachable!() };
+    let admission = admission(message);
     let mut coordination = Coordination::new(admission);
     let body = Body { summary: b"summary", frame: b"frame" };
     for _ in 0..steps {
         let op = match coordination.next() {
-            Step::Admit(admission) => Op::Admit { id, admission, body: None },
-            Step::Write { zip, revision, digest } => Op::Write { id, zip, revision, digest, body },
-            Step::Erase { zip, revision, moved_to } => Op::Erase { id, zip, revision, moved_to },
+            Step::Admit(admission) => Operation::Admit(Submission::new(id, admission, None)),
+            Step::Write { zip, revision, digest } => {
+                Operation::Write { id, zip, revision, digest, body, cause: None }
+            }
+            Step::Erase { zip, revision, moved_to } => {
+                Operation::Erase { id, zip, revision, moved_to, cause: None }
+            }
             Step::Settle { revision } | Step::Release { revision, .. } => {
-                Op::Settle { id, revision }
+                Operation::Settle { id, revision }
             }
             Step::CheckRow { zip } => {
                 let row = shard.row(zip, id, false).unwrap().map(|view| view.row);
@@ -210,7 +213,7 @@ fn a_reader_follows_the_registers_through_splits_and_expiry() {
         let mut shards = vec![f.shard.clone()];
         let mut prompt = Reader::new();
         let mut late = Reader::new();
-        run(&f.shard, stamp(NOW), Op::Sweep { collect_max: 9 });
+        run(&f.shard, stamp(NOW), Operation::Sweep { collect_max: 9 });
         prompt.read(&shards, usize::MAX);
         for step in 1..200 {
             let now = NOW + step * DAY;
@@ -218,7 +221,7 @@ fn a_reader_follows_the_registers_through_splits_and_expiry() {
             let owns = |shard: &&ShardStore| shard.slots().unwrap().contains(Slot::of_id(&id));
             let shard = shards.iter().find(owns).unwrap().clone();
             run(&shard, stamp(now), admit(&id, Message::Delete { sent: TimeMs(now) }));
-            run(&shard, stamp(now), Op::Sweep { collect_max: 9 });
+            run(&shard, stamp(now), Operation::Sweep { collect_max: 9 });
             if step % 40 == 0 {
                 let own = shard.slots().unwrap();
                 let slots = SlotRange { first: Slot(own.first.0.midpoint(own.last.0)), ..own };
@@ -226,7 +229,7 @@ fn a_reader_follows_the_registers_through_splits_and_expiry() {
                 let replicas = vec![(REPLICA, REPLICA)];
                 apply(
                     &shard,
-                    command::split(&SplitShard { child, slots, replicas, membership: vec![] }),
+                    Command::Split(Split { child, slots, replicas, membership: vec![] }).encode(),
                 );
                 shards.push(f.store.shard(child, Some(slots), REPLICA).unwrap());
             }

@@ -15,10 +15,10 @@ fn entries(count: u64, frame_of: impl Fn(u64) -> u8) -> Vec<Entry> {
 /// Applies `log`, with a capture that starts after `before` entries.
 fn captured(log: &[Entry], before: usize) -> (Fixture, Capture) {
     let f = Fixture::new();
-    f.shard.apply(log[..before].to_vec()).unwrap();
+    f.shard.apply(&log[..before]).unwrap();
     let (capture, index) = Capture::start(&f.shard).unwrap().unwrap();
     assert_eq!(index, before as u64 - 1);
-    f.shard.apply(log[before..].to_vec()).unwrap();
+    f.shard.apply(&log[before..]).unwrap();
     (f, capture)
 }
 
@@ -51,7 +51,7 @@ async fn a_capture_keeps_a_bounded_number_of_snapshots() {
     let log = entries(400, |_| 1);
     let (f, capture) = captured(&log[..300], 1);
     assert_eq!(f.store.counters().snapshots, 256);
-    let apply = async { f.shard.apply(log[300..].to_vec()).unwrap() };
+    let apply = async { f.shard.apply(&log[300..]).unwrap() };
     tokio::join!(biased; capture.choose(350), apply);
     assert_eq!(f.store.counters().snapshots, 1);
     assert_eq!(pass(&capture, 350), pass(&captured(&log[..351], 351).1, 350));

@@ -20,17 +20,16 @@ use crate::store::key::{self, Key, KeyRange};
 use crate::store::stream::{Frame, push_entry};
 use crate::store::value::tally::Tally;
 use crate::store::{Inspection, PhasePosition, PhaseStart, ShardSource};
-use crate::system::SystemCommand;
 
-const SWEEP: Op<'static> = Op::Sweep { collect_max: 9 };
+const SWEEP: Operation<'static> = Operation::Sweep { collect_max: 9 };
 
 /// Rewrites an entry for format level 7.
 pub(super) fn counted(body: EntryBody) -> EntryBody {
     let EntryBody::Command(payload) = &body else { return body };
-    let Ok(command::Command::Ops { stamp, ops }) = command::decode(payload) else { return body };
+    let Some((header, ops)) = Command::decode_batch(payload).unwrap() else { return body };
     let mut list = OpList::default();
     ops.for_each(|op| list.push(&op.unwrap()));
-    batch_at(7, 1, stamp, &list)
+    batch_at(7, 1, header.stamp, &list)
 }
 
 fn zip(number: usize) -> Zip {
@@ -128,16 +127,16 @@ fn scan_registers(f: &Fixture) -> Result<(), StoreError> {
 pub(super) fn split_at(f: &mut Fixture, first: Slot) -> ShardStore {
     let (child, slots) = (ShardId(4), SlotRange { first, ..ALL });
     let replicas = vec![(REPLICA, ReplicaId(12))];
-    let split = command::SplitShard { child, slots, replicas, membership: Vec::new() };
-    assert_eq!(f.push(EntryBody::Command(command::split(&split))), Applied::Split(true));
+    let split = Split { child, slots, replicas, membership: Vec::new() };
+    assert_eq!(f.push(EntryBody::Command(Command::Split(split).encode())), Reply::Split(true));
     f.store.shard(child, Some(slots), ReplicaId(12)).unwrap()
 }
 
 fn finish_counting(shard: &ShardStore) {
     while !is_counted(shard) {
         let index = shard.applied().position.unwrap().index + 1;
-        let body = counted(ops_body(NOW, &[command::MIGRATE_ROWS, SWEEP]));
-        shard.apply(vec![Entry { position: Position { term: 1, index }, body }]).unwrap();
+        let body = counted(ops_body(NOW, &[Operation::MigrateRows, SWEEP]));
+        shard.apply(&[Entry { position: Position { term: 1, index }, body }]).unwrap();
         assert_sound(shard);
     }
 }
@@ -169,11 +168,11 @@ fn the_ledger_equals_a_recount_through_upgrades_splits_crashes_and_any_batches()
         }
         let (crashed, _) = crash(&f);
         let flushed = crashed.shard.applied().position.unwrap().index as usize;
-        crashed.shard.apply(f.log[flushed + 1..].to_vec()).unwrap();
+        crashed.shard.apply(&f.log[flushed + 1..]).unwrap();
         let (batched, copy) = (Fixture::new(), Fixture::new());
         for batch in f.log.chunks(rng.random_range(2..40)) {
             if batched.shard.apply_at_once(batch).is_err() {
-                batched.shard.apply(batch.to_vec()).unwrap();
+                batched.shard.apply(batch).unwrap();
             }
         }
         install(&copy, &stream(&f, 4_000)).unwrap();
@@ -308,12 +307,12 @@ fn map(level: u32, epoch: u64) -> ShardMap {
 fn the_system_shard_is_counted_from_the_map_of_level_7() {
     let mut f = Fixture::of(ShardId::SYSTEM, None);
     for (command, expected) in [
-        (SystemCommand::Form { map: map(6, 1) }, false),
-        (SystemCommand::PutDictionary { bytes: vec![1; 2_000] }, false),
-        (SystemCommand::PutMap { expected_epoch: 1, map: map(7, 2) }, true),
-        (SystemCommand::PutMap { expected_epoch: 2, map: map(7, 3) }, true),
+        (SystemOperation::Form { map: map(6, 1) }, false),
+        (SystemOperation::PutDictionary { bytes: vec![1; 2_000] }, false),
+        (SystemOperation::PutMap { expected_epoch: 1, map: map(7, 2) }, true),
+        (SystemOperation::PutMap { expected_epoch: 2, map: map(7, 3) }, true),
     ] {
-        f.push(EntryBody::Command(command::system(&command)));
+        f.push(system_body(command));
         assert_eq!(is_counted(&f.shard), expected);
         assert_sound(&f.shard);
     }

@@ -36,17 +36,23 @@ fn feed(rng: &mut StdRng) -> Vec<FeedMessage> {
 /// Delivers a message as a router does; `false` if it stays in the queue.
 fn deliver(f: &mut Fixture, clock: u64, message: &FeedMessage, at_once: bool) -> bool {
     let (id, message, body) = message;
-    let Op::Admit { admission, .. } = admit(id, *message) else { unreachable!() };
+    let admission = admission(*message);
     let mut coordination = Coordination::new(admission);
     loop {
         let body = Body { summary: b"summary", frame: body };
         let op = match coordination.next() {
-            Step::Admit(admission) if at_once => Op::Deliver { id, admission, body: Some(body) },
-            Step::Admit(admission) => Op::Admit { id, admission, body: None },
-            Step::Write { zip, revision, digest } => Op::Write { id, zip, revision, digest, body },
-            Step::Erase { zip, revision, moved_to } => Op::Erase { id, zip, revision, moved_to },
+            Step::Admit(admission) if at_once => {
+                Operation::Deliver(Submission::new(id, admission, Some(body)))
+            }
+            Step::Admit(admission) => Operation::Admit(Submission::new(id, admission, None)),
+            Step::Write { zip, revision, digest } => {
+                Operation::Write { id, zip, revision, digest, body, cause: None }
+            }
+            Step::Erase { zip, revision, moved_to } => {
+                Operation::Erase { id, zip, revision, moved_to, cause: None }
+            }
             Step::Settle { revision } | Step::Release { revision, .. } => {
-                Op::Settle { id, revision }
+                Operation::Settle { id, revision }
             }
             Step::CheckRow { zip } => {
                 let row = f.shard.row(zip, id, false).unwrap().map(|view| view.row);

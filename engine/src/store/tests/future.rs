@@ -2,14 +2,12 @@
 
 use platbook_protocol::command::{Operation, Outcome, Submission};
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::register::{Label, Suspicion};
+use platbook_protocol::register::{Label, SuspectReason};
 use platbook_protocol::repair::Repair;
 
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::command::SplitShard;
-use crate::store::reply::Reply;
 use crate::store::times::times_of;
 
 const WRONG: u64 = NOW + 2 * MINUTE;
@@ -19,12 +17,12 @@ const CUT: u64 = NOW + 20_000;
 /// Applies the next entry, and returns its reply.
 fn execute(shard: &ShardStore, body: EntryBody) -> Reply {
     let index = shard.applied().position.map_or(0, |position| position.index + 1);
-    shard.execute(&[Entry { position: Position { term: 1, index }, body }]).unwrap().remove(0)
+    shard.apply(&[Entry { position: Position { term: 1, index }, body }]).unwrap().remove(0)
 }
 
 fn propose(shard: &ShardStore, level: u32, clock: u64, operation: Operation<'_>) -> Outcome {
     let mut list = OpList::default();
-    operation.encode_into(&mut list, Level(level));
+    list.push(&operation);
     match execute(shard, batch_at(level, 1, stamp(clock), &list)) {
         Reply::Outcomes(mut outcomes) => outcomes.remove(0),
         other => panic!("operations answered by {other:?}"),
@@ -34,7 +32,7 @@ fn propose(shard: &ShardStore, level: u32, clock: u64, operation: Operation<'_>)
 /// Delivers a version of the listing. Returns its label, or `None` if it is refused.
 fn deliver(shard: &ShardStore, level: u32, clock: u64, sent: u64) -> Option<Label> {
     let frame = &sent.to_le_bytes();
-    let Op::Admit { admission, .. } = admit("A", upsert(ZIP_A, sent, frame)) else { panic!() };
+    let admission = admission(upsert(ZIP_A, sent, frame));
     let one = Submission::new("A", admission, Some(Body { summary: b"", frame }));
     match propose(shard, level, clock, Operation::Deliver(one)) {
         Outcome::Delivered { label, verdict: Verdict::Acknowledge { .. } } => Some(label),
@@ -45,14 +43,14 @@ fn deliver(shard: &ShardStore, level: u32, clock: u64, sent: u64) -> Option<Labe
 }
 
 fn repair(shard: &ShardStore, clock: u64, repairs: &[Repair]) {
-    execute(shard, EntryBody::Command(command::repairs(stamp(clock), repairs)));
+    execute(shard, EntryBody::Command(Command::Repairs(stamp(clock), repairs.to_vec()).encode()));
 }
 
 fn ahead_ms(shard: &ShardStore, now: u64) -> Option<u64> {
     times_of(shard)?.ahead_ms(TimeMs(now))
 }
 
-fn suspicion(shard: &ShardStore) -> Option<Suspicion> {
+fn suspicion(shard: &ShardStore) -> Option<SuspectReason> {
     shard.winners("A").unwrap().suspect.map(|(why, _)| why)
 }
 
@@ -74,7 +72,7 @@ fn a_message_is_refused_until_the_future_time_is_lowered() {
     let shard = &f.shard;
     assert_eq!((ahead_ms(shard, CUT), suspicion(shard)), (Some(WRONG - CUT), None));
     assert_eq!([deliver(shard, 8, CUT, CUT), deliver(shard, 8, CUT, NOW)], [None, None]);
-    assert_eq!(suspicion(shard), Some(Suspicion::ModifiedAhead));
+    assert_eq!(suspicion(shard), Some(SuspectReason::ModifiedAhead));
     let lower = Repair::LowerTimes { id: "A".into() };
     repair(shard, CUT, std::slice::from_ref(&lower));
     assert_eq!(deliver(shard, 8, CUT, CUT), None, "the retention clock has not been reset");
@@ -105,7 +103,7 @@ fn the_scan_protects_a_message_that_arrives_after_the_time_has_passed() {
     let f = misdated(8);
     let shard = &f.shard;
     repair(shard, CUT, &[Repair::LowerTimes { id: "A".into() }]);
-    assert_eq!(suspicion(shard), Some(Suspicion::ModifiedAhead));
+    assert_eq!(suspicion(shard), Some(SuspectReason::ModifiedAhead));
     assert_eq!(deliver(shard, 8, WRONG + MINUTE, CUT), Some(Label::Applied));
 }
 
@@ -119,10 +117,10 @@ fn a_retry_takes_effect_after_a_restart_a_snapshot_or_a_split() {
     let (restarted, _) = crash(&f);
     let (child, replica) = (ShardId(4), ReplicaId(12));
     let slots = SlotRange { first: Slot::of_id("A"), last: Slot(u16::MAX) };
-    let split = SplitShard { child, slots, replicas: vec![(REPLICA, replica)], membership: vec![] };
+    let split = Split { child, slots, replicas: vec![(REPLICA, replica)], membership: vec![] };
     let position = Position { term: 1, index: f.shard.applied().position.unwrap().index + 1 };
-    let body = EntryBody::Command(command::split(&split));
-    f.shard.apply(vec![Entry { position, body }]).unwrap();
+    let body = EntryBody::Command(Command::Split(split).encode());
+    f.shard.apply(&[Entry { position, body }]).unwrap();
     let child = f.store.shard(child, Some(slots), replica).unwrap();
     for shard in [&restarted.shard, &copy.shard, &child] {
         assert_eq!(ahead_ms(shard, CUT), Some(WRONG - CUT));

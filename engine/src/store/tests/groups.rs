@@ -1,16 +1,15 @@
 //! Tests of consumer groups and their offsets.
 
-use platbook_protocol::codec;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
 use platbook_protocol::group::roster::GROUPS_MAX;
 use platbook_protocol::group::{
     Claim, ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease, OffsetOutcome,
 };
-use platbook_protocol::{Seq, token};
+use platbook_protocol::{Seq, codec, token};
 
 use super::snapshot::{install, stream};
 use super::*;
-use crate::system::{GroupCommand, SystemAnswer, SystemCommand};
+use crate::system::SystemAnswer;
 
 const LEASE: Lease = Lease { ms: HOUR, bytes: 1 << 30 };
 /// The stored format of a command in which `cert:a` adopts the group `g` by joining it.
@@ -32,9 +31,9 @@ fn claim(generation: u64) -> Vec<u8> {
 impl Fixture {
     fn change(&mut self, name: &str, change: GroupChange) -> GroupOutcome {
         let (name, now) = (name.to_string(), TimeMs(NOW));
-        let command = SystemCommand::ChangeGroup { name, now, change };
-        match self.push(EntryBody::Command(command::system(&command))) {
-            Applied::System(response) => match *response {
+        let command = SystemOperation::ChangeGroup { name, now, change };
+        match self.push(system_body(command)) {
+            Reply::System(response) => match *response {
                 SystemAnswer::Group(outcome) => outcome,
                 other => panic!("a change of a group answered by {other:?}"),
             },
@@ -42,9 +41,9 @@ impl Fixture {
         }
     }
 
-    fn acknowledge(&mut self, generation: u64, seq: u64) -> OpOutcome {
+    fn acknowledge(&mut self, generation: u64, seq: u64) -> Outcome {
         let position = codec::encode(&follow(seq));
-        self.op(NOW, Op::Acknowledge { group: "g", generation, position: &position })
+        self.op(NOW, Operation::Acknowledge { group: "g", generation, position: &position })
     }
 }
 
@@ -77,11 +76,12 @@ fn a_command_without_a_requester_cannot_change_an_owned_group() {
     let requester = Requester { identity, rank: Rank::Writer, wants_ownership: true };
     let attend = GroupChange::Attend { member: "m".into(), session_ms: 7 };
     let request = GroupRequest { requester, action: GroupAction::Change(attend.clone()) };
-    let payload = GroupCommand { name: "g".into(), now: TimeMs(9), request }.payload();
+    let operation = SystemOperation::RequestGroup { name: "g".into(), now: TimeMs(9), request };
+    let payload = Command::System(operation).encode();
     assert_eq!(payload, GROUP_COMMAND);
     f.push(EntryBody::Command(payload));
     let owned = f.shard.group("g").unwrap().unwrap();
-    assert_eq!(owned.settings.query, [("owner".to_string(), "cert:a".to_string())]);
+    assert_eq!((owned.owner(), owned.settings.query.len()), (Some("cert:a"), 0));
     for change in [attend, GroupChange::Delete] {
         assert_eq!(f.change("g", change), GroupOutcome::Taken(owned.clone().into()));
     }
@@ -101,20 +101,20 @@ fn the_number_of_groups_is_limited() {
 #[test]
 fn an_offset_moves_with_its_shard_and_is_forgotten_unless_it_was_claimed_since() {
     let mut f = Fixture::new();
-    let stale = |generation| OpOutcome::Offset(OffsetOutcome::Stale { generation });
-    let at = |seq| OpOutcome::Offset(OffsetOutcome::Stands(follow(seq)));
+    let stale = |generation| Outcome::Offset(OffsetOutcome::Stale { generation });
+    let at = |seq| Outcome::Offset(OffsetOutcome::Stands(follow(seq)));
     assert_eq!(f.acknowledge(5, 3), stale(0));
-    assert_eq!(f.op(NOW, Op::Claim { group: "g", claim: &claim(5) }), at(0));
+    assert_eq!(f.op(NOW, Operation::Claim { group: "g", claim: &claim(5) }), at(0));
     assert_eq!(f.acknowledge(5, 3), at(3));
-    assert_eq!(f.op(NOW, Op::Claim { group: "g", claim: &claim(6) }), at(3));
+    assert_eq!(f.op(NOW, Operation::Claim { group: "g", claim: &claim(6) }), at(3));
     assert_eq!(f.acknowledge(5, 9), stale(6));
     let other = Fixture::new();
     install(&other, &stream(&f, 1 << 20)).unwrap();
     assert_eq!(other.shard.offsets().unwrap(), f.shard.offsets().unwrap());
 
-    f.op(NOW, Op::ForgetOffset { group: "g", generation: 5 });
+    f.op(NOW, Operation::ForgetOffset { group: "g", generation: 5 });
     assert_eq!(f.shard.offsets().unwrap().len(), 1, "somebody reads it now");
-    f.op(NOW, Op::ForgetOffset { group: "g", generation: 6 });
+    f.op(NOW, Operation::ForgetOffset { group: "g", generation: 6 });
     assert_eq!(f.shard.offsets().unwrap(), []);
 }
 
@@ -125,7 +125,7 @@ fn invalid_group_operations_are_rejected_before_proposal() {
     };
     let check = |group: &str, position: &[u8]| {
         let mut list = OpList::default();
-        list.push(&Op::Acknowledge { group, generation: 1, position });
+        list.push(&Operation::Acknowledge { group, generation: 1, position });
         command::check_ops(list.bytes())
     };
     assert_eq!(check("g", &position(token::CURSOR_BYTES_MAX)), Ok(1));

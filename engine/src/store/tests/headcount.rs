@@ -28,7 +28,7 @@ fn a_count_is_exact_although_entries_are_applied_between_the_steps_of_its_scan()
         for (step, body) in random_entries(seed, 160).into_iter().enumerate() {
             f.push(if seed % 2 == 0 { counted(body) } else { body });
             if step % 30 == 0 {
-                f.ops(NOW, &["a", "b"].map(|id| Op::ClearSuspect { id }));
+                f.ops(NOW, &["a", "b"].map(|id| Operation::ClearSuspect { id }));
             }
             if step == 40 {
                 f.store.flush().unwrap();

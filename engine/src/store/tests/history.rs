@@ -10,9 +10,8 @@ use super::*;
 use crate::store::checkpoints::checkpoint_names;
 use crate::store::command_sum::applied_commands;
 use crate::store::eras::eras_of;
-use crate::system::SystemCommand;
 
-fn in_era(era: u32, op: Op<'_>) -> EntryBody {
+fn in_era(era: u32, op: Operation<'_>) -> EntryBody {
     let mut list = OpList::default();
     list.push(&op);
     batch_at(6, era, stamp(NOW), &list)
@@ -22,7 +21,7 @@ fn in_era(era: u32, op: Op<'_>) -> EntryBody {
 fn an_era_begins_with_its_first_change_and_survives_a_split() {
     let mut fixture = Fixture::new();
     fixture.op(NOW, write("a", ZIP_A, at(NOW), b"1"));
-    fixture.push(in_era(6, Op::Sweep { collect_max: 1 }));
+    fixture.push(in_era(6, Operation::Sweep { collect_max: 1 }));
     for (era, id) in [(7, "b"), (7, "c"), (8, "d")] {
         fixture.push(in_era(era, write(id, ZIP_A, at(NOW), b"1")));
     }
@@ -32,8 +31,8 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
     let (child, replica) = (ShardId(4), ReplicaId(10));
     let slots = SlotRange { first: Slot(0x8000), last: ALL.last };
     let replicas = vec![(REPLICA, replica)];
-    let split = command::SplitShard { child, slots, replicas, membership: Vec::new() };
-    fixture.push(EntryBody::Command(command::split(&split)));
+    let split = Split { child, slots, replicas, membership: Vec::new() };
+    fixture.push(EntryBody::Command(Command::Split(split).encode()));
     let child = fixture.store.shard(child, Some(slots), replica).unwrap();
     assert_eq!(eras_of(&child).unwrap(), eras);
 }
@@ -46,12 +45,12 @@ fn the_command_sum_begins_with_the_ledger_and_does_not_depend_on_batches() {
     fixture.push(counted(in_era(7, write("b", ZIP_A, at(NOW), b"1"))));
     let first = applied_commands(&fixture.shard).unwrap();
     // A new leader may briefly use an earlier level.
-    fixture.push(in_era(8, Op::Sweep { collect_max: 1 }));
+    fixture.push(in_era(8, Operation::Sweep { collect_max: 1 }));
     let last = applied_commands(&fixture.shard).unwrap();
     assert!(last.sum != first.sum && !last.contradict(&first));
 
     let other = Fixture::new();
-    other.shard.apply(fixture.log.clone()).unwrap();
+    other.shard.apply(&fixture.log).unwrap();
     assert_eq!(applied_commands(&other.shard), Some(last));
 }
 
@@ -61,12 +60,12 @@ fn only_the_first_declaration_of_a_rewind_deletes_the_groups_and_checkpoints() {
     let node = Node { id: NodeId(1), address: "a:1".into(), zone: String::new() };
     let map = ShardMap::initial(ClusterId(7), vec![node], 1);
     let declared = system_body(SystemOperation::DeclareRewind(DeclareRewind::of(&map)));
-    fixture.push(EntryBody::Command(command::system(&SystemCommand::Form { map })));
+    fixture.push(system_body(SystemOperation::Form { map }));
     for groups_left in [0, 1] {
         let settings = GroupSettings { query: Vec::new(), lease: Lease { ms: HOUR, bytes: 1 } };
         let change = GroupChange::Create { settings, secret: [1; 32], start: Default::default() };
-        let create = SystemCommand::ChangeGroup { name: "g".into(), now: TimeMs(NOW), change };
-        fixture.push(EntryBody::Command(command::system(&create)));
+        let create = SystemOperation::ChangeGroup { name: "g".into(), now: TimeMs(NOW), change };
+        fixture.push(system_body(create));
         fixture.swap("c", None, Some(1));
         fixture.push(declared.clone());
         assert_eq!(fixture.shard.map().unwrap().unwrap().incarnation, 3);

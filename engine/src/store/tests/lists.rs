@@ -1,7 +1,7 @@
 //! Quarantine and suspects.
 
 use platbook_protocol::codec;
-use platbook_protocol::register::Suspicion;
+use platbook_protocol::register::SuspectReason;
 use platbook_protocol::rpc::QuarantineRecord;
 
 use super::*;
@@ -21,8 +21,8 @@ fn record(body: &[u8]) -> QuarantineRecord {
     }
 }
 
-fn quarantine<'a>(message_id: &'a str, encoded: &'a [u8]) -> Op<'a> {
-    Op::Quarantine { message_id, record: encoded }
+fn quarantine<'a>(message_id: &'a str, encoded: &'a [u8]) -> Operation<'a> {
+    Operation::Quarantine { message_id, record: encoded }
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn lists_are_read_in_pages_over_all_slots() {
         messages.extend(page);
     }
     loop {
-        let after = suspects.last().map(|(id, ..): &(String, Suspicion, TimeMs)| id.as_str());
+        let after = suspects.last().map(|(id, ..): &(String, SuspectReason, TimeMs)| id.as_str());
         let page = f.shard.suspects(after, 7).unwrap();
         if page.is_empty() {
             break;
@@ -75,7 +75,7 @@ fn lists_are_read_in_pages_over_all_slots() {
     assert!(messages.iter().all(|(id, r)| *r == record(id.as_bytes())));
     let listed: Vec<String> = suspects.iter().map(|(id, ..)| id.clone()).collect();
     assert_eq!(listed, expected);
-    assert!(suspects.iter().all(|(_, why, _)| *why == Suspicion::ModifiedAhead));
+    assert!(suspects.iter().all(|(_, why, _)| *why == SuspectReason::ModifiedAhead));
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn quarantine_totals_are_exact_and_ignore_duplicates() {
     let applied = f.shard.applied();
     assert_eq!(applied.quarantine_count, 1);
     let other = codec::encode(&record(b"another body"));
-    assert_eq!(f.op(NOW, quarantine("m", &other)), OpOutcome::Noted);
+    assert_eq!(f.op(NOW, quarantine("m", &other)), Outcome::Noted);
     assert_eq!(f.shard.applied().quarantine_bytes, applied.quarantine_bytes);
     assert_eq!(f.shard.quarantined(None, 9).unwrap()[0].1, record(b"body"));
-    f.op(NOW, Op::Unquarantine { message_id: "m" });
-    f.op(NOW, Op::Unquarantine { message_id: "m" });
+    f.op(NOW, Operation::Unquarantine { message_id: "m" });
+    f.op(NOW, Operation::Unquarantine { message_id: "m" });
     let applied = f.shard.applied();
     assert_eq!((applied.quarantine_count, applied.quarantine_bytes), (0, 0));
 }
@@ -112,10 +112,10 @@ fn a_full_quarantine_accepts_only_duplicates() {
         f.shard.inner.reload().unwrap();
 
         let encoded = codec::encode(&record(b"body"));
-        assert_eq!(f.op(NOW, quarantine("a", &encoded)), OpOutcome::Noted);
-        assert_eq!(f.op(NOW, quarantine("b", &encoded)), OpOutcome::QuarantineFull);
-        assert_eq!(f.op(NOW, quarantine("a", &encoded)), OpOutcome::Noted);
-        f.op(NOW, Op::Unquarantine { message_id: "a" });
-        assert_eq!(f.op(NOW, quarantine("b", &encoded)), OpOutcome::Noted);
+        assert_eq!(f.op(NOW, quarantine("a", &encoded)), Outcome::Noted);
+        assert_eq!(f.op(NOW, quarantine("b", &encoded)), Outcome::QuarantineFull);
+        assert_eq!(f.op(NOW, quarantine("a", &encoded)), Outcome::Noted);
+        f.op(NOW, Operation::Unquarantine { message_id: "a" });
+        assert_eq!(f.op(NOW, quarantine("b", &encoded)), Outcome::Noted);
     }
 }

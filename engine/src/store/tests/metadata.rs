@@ -7,11 +7,13 @@ use crate::store::{Compaction, Inspection};
 
 const ROWS: usize = 1_300;
 
-pub(super) fn level_4(f: &mut Fixture, op: Op<'_>) -> OpOutcome {
+pub(super) fn level_4(f: &mut Fixture, op: Operation<'_>) -> Outcome {
     let mut list = OpList::default();
     list.push(&op);
-    let payload = command::ops_with_row_metadata(stamp(NOW), DAY, &[list.bytes()]);
-    let Applied::Ops(mut outcomes) = f.push(EntryBody::Command(payload)) else { panic!("no ops") };
+    let payload = batch(4, stamp(NOW), DAY, &list);
+    let Reply::Outcomes(mut outcomes) = f.push(EntryBody::Command(payload)) else {
+        panic!("no ops")
+    };
     outcomes.remove(0)
 }
 
@@ -19,7 +21,8 @@ pub(super) fn level_4(f: &mut Fixture, op: Op<'_>) -> OpOutcome {
 fn filled() -> Fixture {
     let mut f = Fixture::new();
     let ids: Vec<String> = (0..ROWS).map(|number| format!("id-{number}")).collect();
-    let writes: Vec<Op<'_>> = ids.iter().map(|id| write(id, ZIP_A, at(NOW), b"frame")).collect();
+    let writes: Vec<Operation<'_>> =
+        ids.iter().map(|id| write(id, ZIP_A, at(NOW), b"frame")).collect();
     f.ops(NOW, &writes);
     f.op(NOW, erase("gone", ZIP_B, at(NOW)));
     f
@@ -39,17 +42,17 @@ fn metadata_keys(f: &Fixture) -> usize {
 #[test]
 fn the_migration_covers_every_row_in_bounded_steps_and_only_at_level_4() {
     let mut f = filled();
-    f.op(NOW, command::MIGRATE_ROWS);
+    f.op(NOW, Operation::MigrateRows);
     assert_eq!(metadata_keys(&f), 0);
     let mut counts = vec![0];
     while !f.shard.is_migrated().unwrap() {
-        level_4(&mut f, command::MIGRATE_ROWS);
+        level_4(&mut f, Operation::MigrateRows);
         counts.push(metadata_keys(&f));
         assert!(counts.len() < 10, "{counts:?}");
     }
     assert!(counts.windows(2).all(|pair| pair[1] - pair[0] <= 512), "{counts:?}");
     assert_eq!(counts.last(), Some(&(ROWS + 1)));
-    f.op(NOW + 2 * HOUR, Op::Sweep { collect_max: 9 });
+    f.op(NOW + 2 * HOUR, Operation::Sweep { collect_max: 9 });
     assert_eq!(metadata_keys(&f), ROWS, "the tombstone's metadata is collected with it");
 }
 

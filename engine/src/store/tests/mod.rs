@@ -30,16 +30,18 @@ mod sweep;
 mod system;
 mod usage;
 
-use platbook_protocol::command::{Command, Header, SystemOperation};
+use bytes::Bytes;
+use platbook_protocol::command::{
+    Command, Header, Operation, Outcome, Split, Submission, SystemOperation,
+};
 use platbook_protocol::history::Era;
 use platbook_protocol::level::Level;
-use platbook_protocol::op::{Body, Op, OpList, OpOutcome, Stamp};
+use platbook_protocol::op::{Body, OpList, Stamp};
 use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip};
 use tempfile::TempDir;
 
-use super::{Applied, Entry, EntryBody, Position, ShardStore, Store, StoreConfig};
-use crate::command;
+use super::{Entry, EntryBody, Position, Reply, ShardStore, Store, StoreConfig};
 use crate::store::ordering_cache::limit_ordering_cache;
 
 const SHARD: ShardId = ShardId(3);
@@ -60,6 +62,12 @@ const CACHES: [u64; 3] = [0, 4 << 10, 8 << 20];
 fn batch_at(level: u32, era: u32, stamp: Stamp, list: &OpList) -> EntryBody {
     let header = Header { level: Level(level), stamp, marker_retention_ms: DAY, era: Era(era) };
     EntryBody::Command(header.encode_batch(&[list.bytes()]))
+}
+
+/// Encodes a batch of the first era whose sweeps retain delete markers for `marker_retention_ms`.
+fn batch(level: u32, stamp: Stamp, marker_retention_ms: u64, list: &OpList) -> Bytes {
+    let header = Header { level: Level(level), stamp, marker_retention_ms, era: Era::default() };
+    header.encode_batch(&[list.bytes()])
 }
 
 fn system_body(operation: SystemOperation) -> EntryBody {
@@ -84,12 +92,12 @@ fn stamp(clock: u64) -> Stamp {
     }
 }
 
-fn ops_body(clock: u64, ops: &[Op<'_>]) -> EntryBody {
+fn ops_body(clock: u64, ops: &[Operation<'_>]) -> EntryBody {
     let mut list = OpList::default();
     for op in ops {
         list.push(op);
     }
-    EntryBody::Command(command::ops(stamp(clock), &[list.bytes()]))
+    EntryBody::Command(batch(1, stamp(clock), 0, &list))
 }
 
 /// A store with one shard that owns every slot, and the log entries applied to it.
@@ -117,24 +125,24 @@ impl Fixture {
         self
     }
 
-    fn push(&mut self, body: EntryBody) -> Applied {
+    fn push(&mut self, body: EntryBody) -> Reply {
         let position = Position { term: 1, index: self.log.len() as u64 };
         let entry = Entry { position, body };
         self.log.push(entry.clone());
-        let mut applied = self.shard.apply(vec![entry]).unwrap();
+        let mut applied = self.shard.apply(&[entry]).unwrap();
         assert_eq!(applied.len(), 1);
         applied.remove(0)
     }
 
     /// Applies the operations as one entry.
-    fn ops(&mut self, clock: u64, ops: &[Op<'_>]) -> Vec<OpOutcome> {
+    fn ops(&mut self, clock: u64, ops: &[Operation<'_>]) -> Vec<Outcome> {
         match self.push(ops_body(clock, ops)) {
-            Applied::Ops(outcomes) => outcomes,
+            Reply::Outcomes(outcomes) => outcomes,
             other => panic!("operations answered by {other:?}"),
         }
     }
 
-    fn op(&mut self, clock: u64, op: Op<'_>) -> OpOutcome {
+    fn op(&mut self, clock: u64, op: Operation<'_>) -> Outcome {
         self.ops(clock, &[op]).remove(0)
     }
 
@@ -158,24 +166,29 @@ fn upsert(zip: Zip, sent: u64, body: &[u8]) -> Message {
     Message::Upsert(Upsert { version, zip })
 }
 
-fn admit(id: &str, message: Message) -> Op<'_> {
-    let admission = Admission {
-        message,
-        queued_at: message.sent(),
-        floor: Revision(0),
-        if_match: None,
-        keep_body: false,
-    };
-    Op::Admit { id, admission, body: None }
+fn admission(message: Message) -> Admission {
+    let queued_at = message.sent();
+    Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false }
 }
 
-fn write<'a>(id: &'a str, zip: Zip, revision: u64, frame: &'a [u8]) -> Op<'a> {
+fn admit(id: &str, message: Message) -> Operation<'_> {
+    Operation::Admit(Submission::new(id, admission(message), None))
+}
+
+fn write<'a>(id: &'a str, zip: Zip, revision: u64, frame: &'a [u8]) -> Operation<'a> {
     let body = Body { summary: b"summary", frame };
-    Op::Write { id, zip, revision: Revision(revision), digest: digest(frame), body }
+    Operation::Write {
+        id,
+        zip,
+        revision: Revision(revision),
+        digest: digest(frame),
+        body,
+        cause: None,
+    }
 }
 
-fn erase(id: &str, zip: Zip, revision: u64) -> Op<'_> {
-    Op::Erase { id, zip, revision: Revision(revision), moved_to: None }
+fn erase(id: &str, zip: Zip, revision: u64) -> Operation<'_> {
+    Operation::Erase { id, zip, revision: Revision(revision), moved_to: None, cause: None }
 }
 
 /// Revision of a decision at this clock.

@@ -34,13 +34,13 @@ pub(super) fn random_entries(seed: u64, count: usize) -> Vec<EntryBody> {
             // Leaders learn of an upgrade at different times, so a log can mix all kinds.
             let (stamp, retention) = (stamp(clock), [0, 7 * DAY][(clock % 2) as usize]);
             EntryBody::Command(match clock / 2 % 4 {
-                0 | 1 => command::ops(stamp, &[list.bytes()]),
-                2 => command::ops_with_retention(stamp, retention, &[list.bytes()]),
+                0 | 1 => batch(1, stamp, 0, &list),
+                2 => batch(3, stamp, retention, &list),
                 _ => {
                     if clock.is_multiple_of(5) {
-                        list.push(&command::MIGRATE_ROWS);
+                        list.push(&Operation::MigrateRows);
                     }
-                    command::ops_with_row_metadata(stamp, retention, &[list.bytes()])
+                    batch(4, stamp, retention, &list)
                 }
             })
         })
@@ -60,31 +60,29 @@ fn push_random(rng: &mut StdRng, clock: u64, list: &mut OpList) {
         0..3 => list.push(&admit(id, upsert(zip, sent, &frame))),
         3 => list.push(&admit(id, Message::Delete { sent: TimeMs(sent) })),
         4 => {
-            let Op::Admit { admission, .. } = admit(id, upsert(zip, sent, &frame)) else {
-                unreachable!()
-            };
+            let admission = admission(upsert(zip, sent, &frame));
             let admission = Admission { keep_body: true, floor: revision, ..admission };
             let body = Some(Body { summary: b"held", frame: &frame });
-            list.push(&Op::Admit { id, admission, body });
+            list.push(&Operation::Admit(Submission::new(id, admission, body)));
         }
         5..8 => list.push(&write(id, zip, revision.0, &frame)),
         8 => list.push(&erase(id, zip, revision.0)),
         9 => {
             let moved_to = Some(zip);
-            list.push(&Op::Erase { id, zip: ZIPS[0], revision, moved_to });
+            list.push(&Operation::Erase { id, zip: ZIPS[0], revision, moved_to, cause: None });
         }
-        10 => list.push(&Op::Settle { id, revision }),
+        10 => list.push(&Operation::Settle { id, revision }),
         11..14 => {
             let message = match rng.random_bool(0.2) {
                 true => Message::Delete { sent: TimeMs(sent) },
                 false => upsert(zip, sent, &frame),
             };
-            let Op::Admit { admission, .. } = admit(id, message) else { unreachable!() };
+            let admission = admission(message);
             let admission = Admission { keep_body: rng.random_bool(0.5), ..admission };
             let body = Some(Body { summary: b"delivered", frame: &frame });
-            list.push(&Op::Deliver { id, admission, body });
+            list.push(&Operation::Deliver(Submission::new(id, admission, body)));
         }
-        _ => list.push(&Op::Sweep { collect_max: u32::MAX }),
+        _ => list.push(&Operation::Sweep { collect_max: u32::MAX }),
     }
 }
 
@@ -106,25 +104,25 @@ struct Model {
 }
 
 impl Model {
-    fn apply(&mut self, stamp: &Stamp, op: Op<'_>) -> OpOutcome {
+    fn apply(&mut self, stamp: &Stamp, op: Operation<'_>) -> Outcome {
         match op {
-            Op::Sweep { collect_max: 0 } => OpOutcome::Swept { collected: 0, more: false },
-            Op::Admit { id, admission, body } => self.admit(stamp, id, admission, body),
-            Op::Deliver { id, admission, body } => self.deliver(stamp, id, admission, body),
-            Op::Write { id, zip, revision, digest, body } => {
+            Operation::MigrateRows => Outcome::Migrated { more: false },
+            Operation::Admit(one) => self.admit(stamp, one.id, one.admission(), one.body),
+            Operation::Deliver(one) => self.deliver(stamp, one.id, one.admission(), one.body),
+            Operation::Write { id, zip, revision, digest, body, .. } => {
                 let row = self.rows.get(&(zip, id.to_string())).map(|(row, _)| *row);
                 let (outcome, effect) = row::write(row, revision, digest, self.horizon);
                 self.put(zip, id, row, effect, body.frame, None);
-                OpOutcome::Written(outcome)
+                Outcome::Written(outcome)
             }
-            Op::Erase { id, zip, revision, moved_to } => {
+            Operation::Erase { id, zip, revision, moved_to, .. } => {
                 let row = self.rows.get(&(zip, id.to_string())).map(|(row, _)| *row);
                 self.put(zip, id, row, row::erase(row, revision, stamp.clock), b"", moved_to);
-                OpOutcome::Erased
+                Outcome::Erased
             }
-            Op::Settle { id, revision } => {
+            Operation::Settle { id, revision } => {
                 let Some((register, touched)) = self.registers.get_mut(id) else {
-                    return OpOutcome::Settled(Settled::NotCurrent);
+                    return Outcome::Settled(Settled::NotCurrent);
                 };
                 let before = register.clone();
                 let settled = register.settle(revision);
@@ -134,15 +132,16 @@ impl Model {
                 if settled == Settled::Done {
                     self.held.remove(id);
                 }
-                OpOutcome::Settled(settled)
+                Outcome::Settled(settled)
             }
-            Op::Sweep { .. } => self.sweep(stamp),
-            Op::Quarantine { .. }
-            | Op::Unquarantine { .. }
-            | Op::ClearSuspect { .. }
-            | Op::Claim { .. }
-            | Op::Acknowledge { .. }
-            | Op::ForgetOffset { .. } => {
+            Operation::Sweep { .. } => self.sweep(stamp),
+            Operation::Report { .. }
+            | Operation::Quarantine { .. }
+            | Operation::Unquarantine { .. }
+            | Operation::ClearSuspect { .. }
+            | Operation::Claim { .. }
+            | Operation::Acknowledge { .. }
+            | Operation::ForgetOffset { .. } => {
                 unreachable!("not among the random operations")
             }
         }
@@ -154,7 +153,7 @@ impl Model {
         id: &str,
         admission: Admission,
         body: Option<Body<'_>>,
-    ) -> OpOutcome {
+    ) -> Outcome {
         let (before, touched) = self.registers.get(id).cloned().unwrap_or_default();
         let mut register = before.clone();
         let context = Context {
@@ -164,7 +163,7 @@ impl Model {
             shard_floor: self.floor,
             register_horizon: self.register_horizon,
         };
-        let admitted = register.admit(admission, &context);
+        let admitted = register.admit(admission, None, &context);
         if admitted.suspect.is_some() {
             self.suspects.insert(id.to_string());
         }
@@ -179,7 +178,7 @@ impl Model {
         if register != before {
             self.registers.insert(id.to_string(), (register, touched.max(stamp.clock)));
         }
-        OpOutcome::Admitted(admitted)
+        Outcome::Admitted(admitted)
     }
 
     /// Performs each step of a delivery as a separate operation.
@@ -189,7 +188,7 @@ impl Model {
         id: &str,
         admission: Admission,
         body: Option<Body<'_>>,
-    ) -> OpOutcome {
+    ) -> Outcome {
         let before = self.clone();
         let at_once = Admission { keep_body: false, ..admission };
         let mut coordination = Coordination::new(at_once);
@@ -199,13 +198,16 @@ impl Model {
                 Step::Admit(admission) => self.admit(stamp, id, admission, None),
                 Step::Write { zip, revision, digest } => {
                     let body = body.expect("all have one");
-                    self.apply(stamp, Op::Write { id, zip, revision, digest, body })
+                    self.apply(
+                        stamp,
+                        Operation::Write { id, zip, revision, digest, body, cause: None },
+                    )
                 }
                 Step::Erase { zip, revision, moved_to } => {
-                    self.apply(stamp, Op::Erase { id, zip, revision, moved_to })
+                    self.apply(stamp, Operation::Erase { id, zip, revision, moved_to, cause: None })
                 }
                 Step::Settle { revision } | Step::Release { revision, .. } => {
-                    self.apply(stamp, Op::Settle { id, revision })
+                    self.apply(stamp, Operation::Settle { id, revision })
                 }
                 Step::CheckRow { zip } => {
                     let row = self.rows.get(&(zip, id.to_string())).map(|(row, _)| *row);
@@ -213,10 +215,10 @@ impl Model {
                     continue;
                 }
                 Step::Finished(verdict) => {
-                    return OpOutcome::Delivered { label: label.unwrap(), verdict };
+                    return Outcome::Delivered { label: label.unwrap(), verdict };
                 }
             };
-            if let OpOutcome::Admitted(Admitted { decision, label: called, .. }) = &outcome {
+            if let Outcome::Admitted(Admitted { decision, label: called, .. }) = &outcome {
                 label.get_or_insert(*called);
                 // The row write could be below the horizon, so fall back to admission only.
                 if matches!(decision, Decision::Do { revision, target: Some(_), .. }
@@ -255,7 +257,7 @@ impl Model {
         self.changes.push((seq, prev, id.to_string(), zip, kind));
     }
 
-    fn sweep(&mut self, stamp: &Stamp) -> OpOutcome {
+    fn sweep(&mut self, stamp: &Stamp) -> Outcome {
         self.horizon = row::horizon_after(self.horizon, stamp.clock);
         let remembered = stamp.clock.0.saturating_sub(stamp.tombstone_retention_ms);
         self.register_horizon = self.register_horizon.max(TimeMs(remembered));
@@ -274,7 +276,7 @@ impl Model {
             stays
         });
         let after = self.rows.len() + self.registers.len();
-        OpOutcome::Swept { collected: (before - after) as u32, more: false }
+        Outcome::Swept { collected: (before - after) as u32, more: false }
     }
 
     fn check(&self, f: &Fixture, seed: u64) {
@@ -334,21 +336,19 @@ fn random_operations_match_the_reference_model() {
         let mut model = Model::default();
         for body in random_entries(seed, 120) {
             let EntryBody::Command(payload) = &body else { unreachable!() };
-            let (header, _) = Command::decode_batch(payload).unwrap().unwrap();
-            let Ok(command::Command::Ops { stamp, ops }) = command::decode(payload) else {
-                unreachable!()
-            };
+            let (header, ops) = Command::decode_batch(payload).unwrap().unwrap();
             model.marker_retention_ms = header.marker_retention_ms;
-            let expected: Vec<OpOutcome> = ops.map(|op| model.apply(&stamp, op.unwrap())).collect();
+            let expected: Vec<Outcome> =
+                ops.map(|op| model.apply(&header.stamp, op.unwrap())).collect();
             for outcome in &expected {
                 match outcome {
-                    OpOutcome::Written(WriteOutcome::Expired { .. }) => expired += 1,
-                    OpOutcome::Swept { collected: n, .. } => collected += n,
-                    OpOutcome::Delivered { .. } => delivered += 1,
+                    Outcome::Written(WriteOutcome::Expired { .. }) => expired += 1,
+                    Outcome::Swept { collected: n, .. } => collected += n,
+                    Outcome::Delivered { .. } => delivered += 1,
                     _ => {}
                 }
             }
-            assert_eq!(f.push(body), Applied::Ops(expected), "seed {seed}");
+            assert_eq!(f.push(body), Reply::Outcomes(expected), "seed {seed}");
         }
         model.check(&f, seed);
         assert_eq!(changes_of(&f), model.changes, "seed {seed}");
@@ -365,13 +365,13 @@ fn batch_boundaries_do_not_affect_the_result() {
             single.push(if seed % 2 == 0 { body } else { contents::counted(body) });
         }
         let whole = Fixture::new();
-        whole.shard.apply(single.log.clone()).unwrap();
+        whole.shard.apply(&single.log).unwrap();
         assert_eq!(whole.hash(), single.hash(), "seed {seed}");
         let random = Fixture::new();
         let mut rest = single.log.as_slice();
         while !rest.is_empty() {
             let (batch, tail) = rest.split_at(rng.random_range(1..=rest.len().min(12)));
-            random.shard.apply(batch.to_vec()).unwrap();
+            random.shard.apply(batch).unwrap();
             rest = tail;
         }
         assert_eq!(random.hash(), single.hash(), "seed {seed}");

@@ -4,7 +4,7 @@ use super::*;
 use crate::error::StoreError;
 use crate::store::MayWait;
 
-fn entry(index: u64, ops: &[Op<'_>]) -> Entry {
+fn entry(index: u64, ops: &[Operation<'_>]) -> Entry {
     let position = Position { term: 1, index };
     Entry { position, body: ops_body(NOW + index, ops) }
 }
@@ -21,13 +21,13 @@ fn blocking_and_non_blocking_apply_give_the_same_result() {
         let ops = [admit(&id, message), write(&id, zip, at(NOW + index), body.as_bytes())];
         let entries = vec![entry(index, &ops)];
         let responses = match hasty.shard.apply_at_once(&entries) {
-            Err(StoreError::WouldBlock) => hasty.shard.apply(entries.clone()).unwrap(),
+            Err(StoreError::WouldBlock) => hasty.shard.apply(&entries).unwrap(),
             responses => {
                 at_once += 1;
                 responses.unwrap()
             }
         };
-        assert_eq!(patient.shard.apply(entries).unwrap(), responses);
+        assert_eq!(patient.shard.apply(&entries).unwrap(), responses);
     }
     assert_eq!(patient.hash(), hasty.hash());
     assert!(at_once > 150, "only {at_once} of 200 were applied at once");
@@ -36,11 +36,11 @@ fn blocking_and_non_blocking_apply_give_the_same_result() {
 #[test]
 fn a_call_that_would_block_has_no_effect() {
     let f = Fixture::new();
-    let sweep = || vec![entry(0, &[Op::Sweep { collect_max: 10 }])];
+    let sweep = || vec![entry(0, &[Operation::Sweep { collect_max: 10 }])];
     let refused = f.shard.apply_at_once(&sweep());
     assert!(matches!(refused, Err(StoreError::WouldBlock)), "{refused:?}");
     assert_eq!(f.shard.applied().position, None);
-    f.shard.apply(sweep()).expect("nothing of it was applied");
+    f.shard.apply(&sweep()).expect("nothing of it was applied");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_blocking_read_caches_the_key_for_non_blocking_reads() {
     let body = [b'x'; 40_000];
     for (index, id) in ["A", "B", "C"].into_iter().enumerate() {
         let entries = vec![entry(index as u64, &[write(id, ZIP_A, at(NOW), &body)])];
-        f.shard.apply(entries).unwrap();
+        f.shard.apply(&entries).unwrap();
     }
     let Fixture { dir, store, shard, .. } = f;
     drop(shard);

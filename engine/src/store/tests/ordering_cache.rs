@@ -107,6 +107,6 @@ fn only_a_shard_that_has_not_been_counted_looks_for_rows_without_metadata() {
         f.shard.inner.db().write(batch).unwrap();
         let position = Position { term: 1, index: f.log.len() as u64 };
         let body = ops_body(NOW, &[write("a", ZIP_A, at(NOW), b"body")]);
-        assert_eq!(f.shard.apply(vec![Entry { position, body }]).is_ok(), is_counted);
+        assert_eq!(f.shard.apply(&[Entry { position, body }]).is_ok(), is_counted);
     }
 }

@@ -1,4 +1,4 @@
-//! The outcomes that the released types cannot tell apart.
+//! The outcomes that share their bytes, so that only their operations tell them apart.
 
 use platbook_protocol::command::{Carrier, Operation, Outcome, Response, Submission};
 use platbook_protocol::late::{Dating, Purpose, Received};
@@ -6,7 +6,6 @@ use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::vetting::{Policy, Vetting};
 
 use super::*;
-use crate::store::reply::Reply;
 
 #[test]
 fn a_proposer_decodes_the_outcomes_that_the_shard_has_produced() {
@@ -35,12 +34,12 @@ fn a_proposer_decodes_the_outcomes_that_the_shard_has_produced() {
         Operation::Report { id: "a", received: Received::of(&admission), body, carrier },
         Operation::MigrateRows,
     ] {
-        operation.encode_into(&mut list, Level::NEWEST);
+        list.push(&operation);
     }
     let f = Fixture::new();
     let body = batch_at(Level::NEWEST.0, 1, stamp(NOW), &list);
     let entry = Entry { position: Position { term: 1, index: 0 }, body };
-    let replies = f.shard.execute(&[entry]).unwrap();
+    let replies = f.shard.apply(&[entry]).unwrap();
     let [Reply::Outcomes(outcomes)] = &replies[..] else { panic!("{replies:?}") };
     let revision = Revision::at(TimeMs(NOW));
     let expected = [

@@ -54,7 +54,7 @@ fn after_a_crash_at_any_entry_the_log_from_the_flushed_position_gives_the_same_s
         assert_eq!(crashed.shard.applied().position, flushed, "after entry {i}");
         let from = next_index(flushed);
         lost += usize::from(from < f.log.len());
-        crashed.shard.apply(f.log[from..].to_vec()).unwrap();
+        crashed.shard.apply(&f.log[from..]).unwrap();
         assert_eq!(crashed.shard.content_hash().unwrap(), f.shard.content_hash().unwrap());
         assert_eq!(crashed.shard.applied(), f.shard.applied());
         let effects = |f: &Fixture| f.shard.effects(0..u64::MAX, 1000).unwrap();
@@ -79,7 +79,7 @@ fn a_crash_keeps_a_prefix_also_when_memtables_were_flushed_by_their_size() {
     let (crashed, _) = crash(&f);
     let flushed = crashed.shard.applied().position;
     assert!(flushed.is_some_and(|position| (39..49).contains(&position.index)));
-    crashed.shard.apply(f.log[next_index(flushed)..].to_vec()).unwrap();
+    crashed.shard.apply(&f.log[next_index(flushed)..]).unwrap();
     assert_eq!(crashed.hash(), f.hash());
 }
 
@@ -140,7 +140,7 @@ fn shards_in_one_store_are_isolated() {
     for shard in &shards {
         for (index, body) in bodies.iter().enumerate() {
             let position = Position { term: 1, index: index as u64 };
-            shard.apply(vec![Entry { position, body: body.clone() }]).unwrap();
+            shard.apply(&[Entry { position, body: body.clone() }]).unwrap();
         }
     }
     let hashes: Vec<u128> = shards.iter().map(|s| s.content_hash().unwrap().1).collect();

@@ -1,41 +1,45 @@
 //! Tests of the rules of format level 5: change events, wrong clocks, fences and repairs.
 
-use platbook_protocol::register::{Decision, Suspicion};
+use platbook_protocol::register::{Decision, SuspectReason};
 use platbook_protocol::repair::Repair;
 use platbook_protocol::row::WriteOutcome;
 
 use super::*;
 
-const SWEEP: Op<'_> = Op::Sweep { collect_max: 100 };
+const SWEEP: Operation<'_> = Operation::Sweep { collect_max: 100 };
 
 impl Fixture {
     /// Applies one operation in an entry of format level 5.
-    fn fenced(&mut self, clock: u64, op: Op<'_>) -> OpOutcome {
+    fn fenced(&mut self, clock: u64, op: Operation<'_>) -> Outcome {
         let mut list = OpList::default();
         list.push(&op);
-        self.only(command::ops_fenced(stamp(clock), 7 * DAY, &[list.bytes()]))
+        self.only(batch(5, stamp(clock), 7 * DAY, &list))
     }
 
     fn repair(&mut self, clock: u64, repair: Repair) {
-        assert_eq!(self.only(command::repairs(stamp(clock), &[repair])), OpOutcome::Noted);
+        assert_eq!(
+            self.only(Command::Repairs(stamp(clock), vec![repair]).encode()),
+            Outcome::Noted
+        );
     }
 
-    fn only(&mut self, payload: bytes::Bytes) -> OpOutcome {
+    fn only(&mut self, payload: bytes::Bytes) -> Outcome {
         match self.push(EntryBody::Command(payload)) {
-            Applied::Ops(mut outcomes) => outcomes.remove(0),
+            Reply::Outcomes(mut outcomes) => outcomes.remove(0),
             other => panic!("operations answered by {other:?}"),
         }
     }
 
     fn accepts_new_listing(&mut self, id: &str) -> bool {
         let outcome = self.fenced(NOW, admit(id, upsert(ZIP_A, NOW - DAY, b"new")));
-        !matches!(outcome, OpOutcome::Admitted(admitted) if admitted.decision == Decision::TooOld)
+        !matches!(outcome, Outcome::Admitted(admitted) if admitted.decision == Decision::TooOld)
     }
 
     /// Returns the numbers of half-written suspects and of unsettled registers.
     fn reported(&self) -> (usize, u64) {
         let suspects = self.shard.suspects(None, 10).unwrap();
-        let count = suspects.iter().filter(|(_, why, _)| *why == Suspicion::HalfWritten).count();
+        let count =
+            suspects.iter().filter(|(_, why, _)| *why == SuspectReason::HalfWritten).count();
         (count, self.shard.count_unsettled(TimeMs(u64::MAX), None).unwrap())
     }
 }
@@ -60,7 +64,7 @@ fn a_wrong_clock_neither_refuses_listings_nor_expires_tombstones() {
         f.fenced(NOW, admit("before", Message::Delete { sent: TimeMs(NOW) }));
         f.fenced(wrong, admit("during", Message::Delete { sent: TimeMs(NOW) }));
         for clock in [wrong, wrong, wrong, NOW] {
-            assert_eq!(f.fenced(clock, SWEEP), OpOutcome::Swept { collected: 0, more: false });
+            assert_eq!(f.fenced(clock, SWEEP), Outcome::Swept { collected: 0, more: false });
         }
         assert!(f.accepts_new_listing("new"));
         assert_eq!(f.shard.horizons().error_ms(TimeMs(NOW)), None);
@@ -77,7 +81,7 @@ fn horizons_that_an_earlier_release_let_jump_are_reported_and_reset() {
     f.fenced(NOW, SWEEP);
     assert!(f.accepts_new_listing("A"));
     let written = f.fenced(NOW, write("A", ZIP_A, at(NOW), b"new"));
-    assert_eq!(written, OpOutcome::Written(WriteOutcome::Done));
+    assert_eq!(written, Outcome::Written(WriteOutcome::Done));
     assert_eq!(f.shard.horizons().error_ms(TimeMs(NOW)), None);
 }
 
@@ -88,7 +92,7 @@ fn a_fence_stops_a_stalled_write_to_a_live_row() {
     f.repair(NOW, Repair::Fence { zip: ZIP_A, revision: Revision(at(NOW) + 1) });
     let horizon = Revision(at(NOW) + 2);
     let stalled = f.fenced(NOW, write("A", ZIP_A, at(NOW) + 1, b"stalled"));
-    assert_eq!(stalled, OpOutcome::Written(WriteOutcome::Expired { horizon }));
+    assert_eq!(stalled, Outcome::Written(WriteOutcome::Expired { horizon }));
     assert_eq!(f.shard.row(ZIP_A, "A", true).unwrap().unwrap().frame, b"visible");
 }
 
@@ -112,7 +116,7 @@ fn a_reset_keeps_the_fence_of_a_future_revision_from_level_7_on() {
             ("B", at(NOW), WriteOutcome::Done),
         ] {
             let written = f.fenced(NOW, write(id, ZIP_A, revision, b"new"));
-            assert_eq!(written, OpOutcome::Written(outcome), "{id} at {revision}");
+            assert_eq!(written, Outcome::Written(outcome), "{id} at {revision}");
         }
     }
 }
@@ -136,7 +140,7 @@ fn a_reset_keeps_the_fence_of_a_listing_whose_revision_is_barely_ahead() {
         ("A", stalled, WriteOutcome::Expired { horizon: Revision(stalled + 1) }),
     ] {
         let written = f.fenced(NOW, write(id, ZIP_A, revision, b"new"));
-        assert_eq!(written, OpOutcome::Written(outcome), "{id} at {revision}");
+        assert_eq!(written, Outcome::Written(outcome), "{id} at {revision}");
     }
 }
 
@@ -144,12 +148,12 @@ fn a_reset_keeps_the_fence_of_a_listing_whose_revision_is_barely_ahead() {
 fn a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed() {
     let revision = Revision(at(NOW));
     let newer = admit("A", Message::Delete { sent: TimeMs(NOW + 1) });
-    for resolution in [Op::Settle { id: "A", revision }, newer] {
+    for resolution in [Operation::Settle { id: "A", revision }, newer] {
         let mut f = Fixture::new();
         f.fenced(NOW, admit("A", upsert(ZIP_A, NOW, b"one")));
-        let Op::Admit { admission, .. } = admit("B", upsert(ZIP_A, NOW, b"two")) else { panic!() };
+        let admission = admission(upsert(ZIP_A, NOW, b"two"));
         let body = Some(Body { summary: b"", frame: b"two" });
-        f.fenced(NOW, Op::Deliver { id: "B", admission, body });
+        f.fenced(NOW, Operation::Deliver(Submission::new("B", admission, body)));
         let (decisions, through) = f.shard.unconfirmed(u64::MAX, 10).unwrap().unwrap();
         let ids: Vec<_> = decisions.iter().map(|one| (one.id.as_str(), one.revision)).collect();
         assert_eq!(ids, [("A", revision)], "a write in one command needs no check");
@@ -179,7 +183,7 @@ fn a_future_delete_outranks_the_feed_only_until_it_is_lowered() {
     f.repair(NOW + MINUTE, lower());
     let lowered = f.shard.winners("A").unwrap();
     assert_eq!((lowered.delete, lowered.revision), (Some(TimeMs(NOW + MINUTE)), deleted.revision));
-    assert_eq!(lowered.suspect, Some((Suspicion::ModifiedAhead, TimeMs(NOW + MINUTE))));
+    assert_eq!(lowered.suspect, Some((SuspectReason::ModifiedAhead, TimeMs(NOW + MINUTE))));
     f.fenced(NOW + MINUTE, admit("A", upsert(ZIP_A, NOW, b"listed")));
     assert!(!f.shard.winners("A").unwrap().alive, "a redelivery revives nothing");
     f.fenced(NOW + MINUTE, admit("A", upsert(ZIP_A, NOW + MINUTE + 1, b"relisted")));

@@ -63,18 +63,18 @@ impl Sharded {
         self.shards.iter().find(|s| s.slots().is_some_and(|slots| slots.contains(slot))).unwrap()
     }
 
-    fn op(&mut self, slot: Slot, op: Op<'_>) -> Answer {
+    fn op(&mut self, slot: Slot, op: Operation<'_>) -> Answer {
         Answer::from_outcome(self.apply(slot, op)).unwrap()
     }
 
-    fn apply(&mut self, slot: Slot, op: Op<'_>) -> OpOutcome {
+    fn apply(&mut self, slot: Slot, op: Operation<'_>) -> Outcome {
         self.clock += 1;
         let shard = self.owner(slot).clone();
         let index = shard.applied().position.map_or(0, |position| position.index + 1);
         let body = ops_body(self.clock, &[op]);
         let entry = Entry { position: Position { term: 1, index }, body };
         self.logs[shard.id().0 as usize].push(entry.clone());
-        let Applied::Ops(mut outcomes) = shard.apply(vec![entry]).unwrap().remove(0) else {
+        let Reply::Outcomes(mut outcomes) = shard.apply(&[entry]).unwrap().remove(0) else {
             unreachable!()
         };
         outcomes.remove(0)
@@ -86,22 +86,25 @@ impl Sharded {
 
     /// Delivers a message as a router does. The first attempt must succeed.
     fn deliver(&mut self, (id, message, frame): &Delivery, keep_body: bool) {
-        let Op::Admit { admission, .. } = admit(id, *message) else { unreachable!() };
+        let admission = admission(*message);
         let mut coordination = Coordination::new(Admission { keep_body, ..admission });
         let body = Body { summary: b"summary", frame };
         loop {
             let response = match coordination.next() {
-                Step::Admit(admission) => {
-                    self.op(Slot::of_id(id), Op::Admit { id, admission, body: Some(body) })
-                }
-                Step::Write { zip, revision, digest } => {
-                    self.op(Slot::of_zip(&zip), Op::Write { id, zip, revision, digest, body })
-                }
-                Step::Erase { zip, revision, moved_to } => {
-                    self.op(Slot::of_zip(&zip), Op::Erase { id, zip, revision, moved_to })
-                }
+                Step::Admit(admission) => self.op(
+                    Slot::of_id(id),
+                    Operation::Admit(Submission::new(id, admission, Some(body))),
+                ),
+                Step::Write { zip, revision, digest } => self.op(
+                    Slot::of_zip(&zip),
+                    Operation::Write { id, zip, revision, digest, body, cause: None },
+                ),
+                Step::Erase { zip, revision, moved_to } => self.op(
+                    Slot::of_zip(&zip),
+                    Operation::Erase { id, zip, revision, moved_to, cause: None },
+                ),
                 Step::Settle { revision } | Step::Release { revision, .. } => {
-                    self.op(Slot::of_id(id), Op::Settle { id, revision })
+                    self.op(Slot::of_id(id), Operation::Settle { id, revision })
                 }
                 Step::CheckRow { zip } => Answer::Row(self.row(zip, id)),
                 Step::Finished(Verdict::Acknowledge { .. }) => return,
@@ -143,12 +146,12 @@ impl Sharded {
         for (at, log) in self.logs.iter().enumerate() {
             let replica = cut(log.len()).map(|length| {
                 let shard = [&first, &second][at % 2].shards[at].clone();
-                shard.apply(log[..length].to_vec()).unwrap();
+                shard.apply(&log[..length]).unwrap();
                 shard
             });
             if at % 2 == 1 {
                 // The first survivor's outdated replica must be replaced completely.
-                first.shards[at].apply(log[..log.len() / 4].to_vec()).unwrap();
+                first.shards[at].apply(&log[..log.len() / 4]).unwrap();
             }
             sources.push(ShardSource { replica, membership: "members".into() });
         }
@@ -198,12 +201,11 @@ fn a_held_body_completes_an_interrupted_move() {
     let mut original = Sharded::new();
     original.deliver(&("1".into(), upsert(zip(0), NOW, &frame(0, 1)), frame(0, 1)), false);
     let moved = frame(0, 2);
-    let Op::Admit { id, admission, .. } = admit("1", upsert(zip(1), NOW + 1, &moved)) else {
-        unreachable!()
-    };
+    let id = "1";
+    let admission = admission(upsert(zip(1), NOW + 1, &moved));
     let admission = Admission { keep_body: true, ..admission };
     let body = Some(Body { summary: b"summary", frame: &moved });
-    original.op(Slot::of_id(id), Op::Admit { id, admission, body });
+    original.op(Slot::of_id(id), Operation::Admit(Submission::new(id, admission, body)));
     let (recovered, report) = original.recover(Some);
     assert_eq!((recovered.listings()[id], report.reverted), ((zip(1), digest(&moved)), 0));
 }
@@ -220,7 +222,7 @@ fn a_row_whose_dictionary_was_lost_is_reported_as_missing() {
 fn recovery_does_not_copy_a_horizon_that_has_jumped() {
     let mut old = Sharded::new();
     old.clock += 900 * DAY;
-    old.apply(Slot::of_id("0"), Op::Sweep { collect_max: 1 });
+    old.apply(Slot::of_id("0"), Operation::Sweep { collect_max: 1 });
     let (mut new, _) = old.recover(Some);
     new.deliver(&("0".to_string(), upsert(zip(0), NOW, b"new"), frame(0, 1)), false);
     assert_eq!(new.listings().len(), 1);

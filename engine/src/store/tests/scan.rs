@@ -89,7 +89,7 @@ fn only_rows_that_are_wanted_count_towards_the_limit() {
     for (id, summary) in [("a", b"no"), ("b", b"ok"), ("c", b"no"), ("d", b"ok")] {
         let body = Body { summary, frame: b"frame" };
         let (revision, digest) = (Revision(at(NOW)), digest(b"frame"));
-        f.op(NOW, Op::Write { id, zip: ZIP_A, revision, digest, body });
+        f.op(NOW, Operation::Write { id, zip: ZIP_A, revision, digest, body, cause: None });
     }
     let keep: crate::store::Keep = Box::new(|summary| summary == b"ok");
     let mut scan = f.shard.scan(ZIP_A, None, keep, Some(2)).unwrap();
@@ -105,7 +105,7 @@ fn a_scan_under_writes_sees_one_state() {
     let ids_of: Vec<String> = (0..ROWS).map(|i| format!("{i:03}")).collect();
     let generation = |f: &mut Fixture, g: u64| {
         let frame = g.to_le_bytes();
-        let ops: Vec<Op<'_>> =
+        let ops: Vec<Operation<'_>> =
             ids_of.iter().map(|id| write(id, ZIP_A, at(NOW + g), &frame)).collect();
         f.ops(NOW + g, &ops);
     };

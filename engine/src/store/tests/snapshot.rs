@@ -22,7 +22,7 @@ fn source() -> Fixture {
         sent: TimeMs(NOW),
         quarantined: TimeMs(NOW),
     });
-    f.op(NOW, Op::Quarantine { message_id: "m", record: &record });
+    f.op(NOW, Operation::Quarantine { message_id: "m", record: &record });
     for i in 0..60u64 {
         let id = format!("id-{i}");
         let frame = vec![i as u8; 500];
@@ -37,7 +37,7 @@ fn source() -> Fixture {
         &[
             admit("id-0", Message::Delete { sent: TimeMs(NOW + HOUR) }),
             erase("id-0", ZIP_A, at(NOW + HOUR)),
-            Op::Sweep { collect_max: 9 },
+            Operation::Sweep { collect_max: 9 },
         ],
     );
     f
@@ -79,7 +79,7 @@ fn an_installed_snapshot_is_equivalent_to_its_source() {
     assert_eq!(to.shard.row(ZIP_A, "gone", false).unwrap(), None);
 
     from.op(NOW + HOUR, write("id-2", ZIP_A, at(NOW + HOUR), b"later"));
-    to.shard.apply(vec![from.log.last().unwrap().clone()]).unwrap();
+    to.shard.apply(&[from.log.last().unwrap().clone()]).unwrap();
     assert_eq!(to.hash(), from.hash());
     assert_eq!(to.shard.effects(0..u64::MAX, 10).unwrap().len(), 1);
     // The replica ID is preserved.

@@ -1,16 +1,14 @@
 //! Tests of shard splits.
 
 use bytes::Bytes;
-use platbook_protocol::Seq;
-use platbook_protocol::codec;
 use platbook_protocol::group::{Claim, Lease};
 use platbook_protocol::rpc::QuarantineRecord;
 use platbook_protocol::token::Position as Place;
+use platbook_protocol::{Seq, codec};
 
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::command::SplitShard;
 use crate::store::{PhasePosition, PhaseStart};
 
 const CHILD: ShardId = ShardId(4);
@@ -18,12 +16,15 @@ const CHILD_REPLICA: ReplicaId = ReplicaId(12);
 const UPPER: SlotRange = SlotRange { first: Slot(32_768), last: Slot(u16::MAX) };
 
 fn split() -> EntryBody {
-    EntryBody::Command(command::split(&SplitShard {
-        child: CHILD,
-        slots: UPPER,
-        replicas: vec![(ReplicaId(8), ReplicaId(11)), (REPLICA, CHILD_REPLICA)],
-        membership: b"members".to_vec(),
-    }))
+    EntryBody::Command(
+        Command::Split(Split {
+            child: CHILD,
+            slots: UPPER,
+            replicas: vec![(ReplicaId(8), ReplicaId(11)), (REPLICA, CHILD_REPLICA)],
+            membership: b"members".to_vec(),
+        })
+        .encode(),
+    )
 }
 
 fn child_of(f: &Fixture) -> ShardStore {
@@ -44,7 +45,7 @@ fn whole() -> Fixture {
             let delete = admit(&id, Message::Delete { sent: TimeMs(NOW + HOUR) });
             f.ops(NOW + HOUR, &[delete, erase(&id, zip, at(NOW + HOUR))]);
             if i % 8 == 0 {
-                f.op(NOW + HOUR, Op::Settle { id: &id, revision: Revision(at(NOW + HOUR)) });
+                f.op(NOW + HOUR, Operation::Settle { id: &id, revision: Revision(at(NOW + HOUR)) });
             }
         }
         let record = codec::encode(&QuarantineRecord {
@@ -55,7 +56,7 @@ fn whole() -> Fixture {
             sent: TimeMs(NOW),
             quarantined: TimeMs(NOW),
         });
-        f.op(NOW, Op::Quarantine { message_id: &id, record: &record });
+        f.op(NOW, Operation::Quarantine { message_id: &id, record: &record });
     }
     f
 }
@@ -64,7 +65,7 @@ fn whole() -> Fixture {
 fn every_listing_is_in_one_of_the_two_halves_and_nothing_else_has_changed() {
     let mut f = whole();
     let before = f.shard.applied();
-    assert_eq!(f.push(split()), Applied::Split(true));
+    assert_eq!(f.push(split()), Reply::Split(true));
     let child = child_of(&f);
     assert_eq!(child.slots(), Some(UPPER));
     assert_eq!(f.shard.slots(), Some(SlotRange { last: Slot(32_767), ..ALL }));
@@ -82,20 +83,20 @@ fn every_listing_is_in_one_of_the_two_halves_and_nothing_else_has_changed() {
         let id = format!("id-{i}");
         let is_given = UPPER.contains(Slot::of_id(&id));
         let op = admit(&id, upsert(ZIP_A, NOW + 2 * HOUR, b"new"));
-        let refused = f.op(NOW + 2 * HOUR, op) == OpOutcome::WrongShard;
+        let refused = f.op(NOW + 2 * HOUR, op) == Outcome::WrongShard;
         assert_eq!(refused, is_given, "{id}");
     }
-    assert_eq!(f.push(split()), Applied::Split(false), "it is done");
+    assert_eq!(f.push(split()), Reply::Split(false), "it is done");
 }
 
 #[test]
 fn parent_and_child_together_collect_all_expired_records() {
     let collected = |store: &ShardStore, index: u64| {
-        let body = ops_body(NOW + 100 * DAY, &[Op::Sweep { collect_max: 1_000 }]);
+        let body = ops_body(NOW + 100 * DAY, &[Operation::Sweep { collect_max: 1_000 }]);
         let entry = Entry { position: Position { term: 1, index }, body };
-        match store.apply(vec![entry]).unwrap().remove(0) {
-            Applied::Ops(outcomes) => match outcomes[0] {
-                OpOutcome::Swept { collected, more: false } => collected,
+        match store.apply(&[entry]).unwrap().remove(0) {
+            Reply::Outcomes(outcomes) => match outcomes[0] {
+                Outcome::Swept { collected, more: false } => collected,
                 ref other => panic!("{other:?}"),
             },
             other => panic!("{other:?}"),
@@ -117,7 +118,7 @@ fn a_split_is_atomic_across_a_crash() {
     f.push(split());
     let hash = f.hash();
     let child_hash = child_of(&f).content_hash().unwrap();
-    f.op(NOW + HOUR, Op::ClearSuspect { id: "id-1" });
+    f.op(NOW + HOUR, Operation::ClearSuspect { id: "id-1" });
     let (f, _) = crash(&f);
     assert_eq!(f.shard.slots(), Some(SlotRange { last: Slot(32_767), ..ALL }));
     assert!(f.store.is_flushed(CHILD).unwrap(), "it may have voted");
@@ -222,7 +223,7 @@ fn consumer_groups_read_the_child_from_its_first_change() {
     };
     let state = Place::State { seq: Seq(3), cursor: b"x".to_vec() };
     for (group, claim) in [begin("behind", Place::Follow { seq: Seq(2) }), begin("new", state)] {
-        f.op(NOW, Op::Claim { group, claim: &claim });
+        f.op(NOW, Operation::Claim { group, claim: &claim });
     }
     let born = f.shard.applied().seq;
     f.push(split());

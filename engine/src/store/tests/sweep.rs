@@ -1,14 +1,14 @@
 //! Tests of garbage collection and its effect on later writes.
 
-use platbook_protocol::register::{Admission, Decision, Suspicion};
+use platbook_protocol::register::{Admission, Decision, SuspectReason};
 use platbook_protocol::row::WriteOutcome;
 
 use super::*;
 
-const SWEEP: Op<'_> = Op::Sweep { collect_max: 100 };
+const SWEEP: Operation<'_> = Operation::Sweep { collect_max: 100 };
 
-fn swept(collected: u32, more: bool) -> OpOutcome {
-    OpOutcome::Swept { collected, more }
+fn swept(collected: u32, more: bool) -> Outcome {
+    Outcome::Swept { collected, more }
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn tombstones_expire_after_an_hour_and_writes_below_the_horizon_are_rejected() {
     let horizon = Revision(at(NOW + 1));
     assert_eq!(f.shard.applied().horizon, horizon);
     let late = f.op(NOW + HOUR + 2, write("A", ZIP_A, at(NOW), b"one"));
-    assert_eq!(late, OpOutcome::Written(WriteOutcome::Expired { horizon }));
+    assert_eq!(late, Outcome::Written(WriteOutcome::Expired { horizon }));
     // The horizon does not move when the clock steps back.
     f.op(NOW, SWEEP);
     assert_eq!(f.shard.applied().horizon, horizon);
@@ -54,7 +54,7 @@ fn a_sweep_sees_writes_from_the_same_batch() {
     for body in &entries {
         many.push(body.clone());
     }
-    one.shard.apply(many.log.clone()).unwrap();
+    one.shard.apply(&many.log).unwrap();
     assert_eq!(one.hash(), many.hash());
     assert_eq!(one.shard.row(ZIP_A, "A", false).unwrap(), None);
 }
@@ -65,7 +65,7 @@ fn a_sweep_reports_reaching_its_limit() {
     for id in ["A", "B", "C"] {
         f.op(NOW, erase(id, ZIP_A, at(NOW)));
     }
-    let step = Op::Sweep { collect_max: 2 };
+    let step = Operation::Sweep { collect_max: 2 };
     assert_eq!(f.op(NOW + 2 * HOUR, step), swept(2, true));
     assert_eq!(f.op(NOW + 2 * HOUR, step), swept(1, false));
 }
@@ -78,7 +78,7 @@ fn collecting_an_expired_register_raises_the_floor() {
     let revision = f.shard.register("A").unwrap().unwrap().revision;
     // An unsettled register is retained regardless of age.
     assert_eq!(f.op(NOW + 100 * DAY, SWEEP), swept(0, false));
-    f.op(NOW + 100 * DAY, Op::Settle { id: "A", revision });
+    f.op(NOW + 100 * DAY, Operation::Settle { id: "A", revision });
     assert_eq!(f.op(NOW + 160 * DAY, SWEEP), swept(0, false));
     assert_eq!(f.op(NOW + 160 * DAY + 1, SWEEP), swept(1, false));
     assert_eq!(f.shard.register("A").unwrap(), None);
@@ -86,13 +86,13 @@ fn collecting_an_expired_register_raises_the_floor() {
     assert_eq!(applied.floor, revision);
     assert_eq!(applied.register_horizon, TimeMs(NOW + 100 * DAY + 1));
 
-    let Op::Admit { id, admission, body } = admit("A", upsert(ZIP_A, NOW, b"one")) else {
-        unreachable!()
-    };
+    let id = "A";
+    let admission = admission(upsert(ZIP_A, NOW, b"one"));
+    let body = None;
     let admitted = |f: &mut Fixture, queued| {
         let admission = Admission { queued_at: TimeMs(queued), ..admission };
-        match f.op(NOW, Op::Admit { id, admission, body }) {
-            OpOutcome::Admitted(admitted) => admitted.decision,
+        match f.op(NOW, Operation::Admit(Submission::new(id, admission, body))) {
+            Outcome::Admitted(admitted) => admitted.decision,
             other => panic!("{other:?}"),
         }
     };
@@ -121,10 +121,10 @@ fn a_half_written_listing_is_listed_once_and_until_it_settles() {
     assert_eq!(f.shard.suspects(None, 10).unwrap(), []);
     let noticed = NOW + 2 + 10 * MINUTE;
     f.op(noticed, SWEEP);
-    let listed = vec![("A".to_string(), Suspicion::HalfWritten, TimeMs(noticed))];
+    let listed = vec![("A".to_string(), SuspectReason::HalfWritten, TimeMs(noticed))];
     assert_eq!(f.shard.suspects(None, 10).unwrap(), listed);
     // A cleared suspect is not listed again.
-    f.op(noticed, Op::ClearSuspect { id: "A" });
+    f.op(noticed, Operation::ClearSuspect { id: "A" });
     f.op(noticed + HOUR, SWEEP);
     assert_eq!(f.shard.suspects(None, 10).unwrap(), []);
 
@@ -132,17 +132,17 @@ fn a_half_written_listing_is_listed_once_and_until_it_settles() {
     f.op(noticed + HOUR, SWEEP);
     assert_eq!(f.shard.suspects(None, 10).unwrap().len(), 1);
     let revision = f.shard.register("A").unwrap().unwrap().revision;
-    f.op(noticed + HOUR, Op::Settle { id: "A", revision });
+    f.op(noticed + HOUR, Operation::Settle { id: "A", revision });
     assert_eq!(f.shard.suspects(None, 10).unwrap(), []);
 }
 
 /// Applies a sweep that retains markers for seven days.
-fn sweep_retaining_a_week(f: &mut Fixture, clock: u64, collect_max: u32) -> OpOutcome {
+fn sweep_retaining_a_week(f: &mut Fixture, clock: u64, collect_max: u32) -> Outcome {
     let mut list = OpList::default();
-    list.push(&Op::Sweep { collect_max });
-    let payload = command::ops_with_retention(stamp(clock), 7 * DAY, &[list.bytes()]);
+    list.push(&Operation::Sweep { collect_max });
+    let payload = batch(3, stamp(clock), 7 * DAY, &list);
     match f.push(EntryBody::Command(payload)) {
-        Applied::Ops(mut outcomes) => outcomes.remove(0),
+        Reply::Outcomes(mut outcomes) => outcomes.remove(0),
         other => panic!("unexpected result {other:?}"),
     }
 }
@@ -156,7 +156,7 @@ fn the_stamped_retention_delays_collection_but_not_the_write_horizon() {
     assert_eq!(sweep_retaining_a_week(&mut f, due, 100), swept(0, false));
     assert_eq!(f.shard.applied().horizon, Revision(at(due - HOUR)));
     let late = f.op(due, write("A", ZIP_A, at(NOW), b"one"));
-    assert_eq!(late, OpOutcome::Written(WriteOutcome::Superseded));
+    assert_eq!(late, Outcome::Written(WriteOutcome::Superseded));
     assert_eq!(sweep_retaining_a_week(&mut f, due + 1, 100), swept(1, false));
     assert_eq!(f.shard.row(ZIP_A, "A", false).unwrap(), None);
 }

@@ -4,7 +4,7 @@ use platbook_protocol::NodeId;
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 
 use super::*;
-use crate::system::{SystemAnswer, SystemCommand};
+use crate::system::SystemAnswer;
 
 fn map(cluster: u128, epoch: u64) -> ShardMap {
     let node = Node { id: NodeId(1), address: "127.0.0.1:1".to_string(), zone: String::new() };
@@ -12,9 +12,9 @@ fn map(cluster: u128, epoch: u64) -> ShardMap {
 }
 
 impl Fixture {
-    fn system(&mut self, command: &SystemCommand) -> SystemAnswer {
-        match self.push(EntryBody::Command(command::system(command))) {
-            Applied::System(response) => *response,
+    fn system(&mut self, command: &SystemOperation) -> SystemAnswer {
+        match self.push(system_body(command.clone())) {
+            Reply::System(response) => *response,
             other => panic!("a system command answered by {other:?}"),
         }
     }
@@ -23,10 +23,10 @@ impl Fixture {
 #[test]
 fn the_first_map_stays_and_is_replaced_only_from_its_epoch() {
     let mut f = Fixture::of(ShardId::SYSTEM, None);
-    let put = |expected_epoch, map| SystemCommand::PutMap { expected_epoch, map };
+    let put = |expected_epoch, map| SystemOperation::PutMap { expected_epoch, map };
     assert_eq!(f.system(&put(0, map(1, 1))), SystemAnswer::MapRefused(None));
-    assert_eq!(f.system(&SystemCommand::Form { map: map(1, 1) }), SystemAnswer::Map(map(1, 1)));
-    assert_eq!(f.system(&SystemCommand::Form { map: map(2, 1) }), SystemAnswer::Map(map(1, 1)));
+    assert_eq!(f.system(&SystemOperation::Form { map: map(1, 1) }), SystemAnswer::Map(map(1, 1)));
+    assert_eq!(f.system(&SystemOperation::Form { map: map(2, 1) }), SystemAnswer::Map(map(1, 1)));
     assert_eq!(f.system(&put(1, map(1, 2))), SystemAnswer::Map(map(1, 2)));
     for refused in [put(1, map(1, 3)), put(2, map(1, 2)), put(2, map(2, 3))] {
         assert_eq!(f.system(&refused), SystemAnswer::MapRefused(Some(map(1, 2))));
@@ -40,28 +40,28 @@ fn dictionaries_are_numbered_and_settings_replaced() {
     assert_eq!(f.shard.latest_dictionary(), 0);
     for id in 1..=3 {
         let bytes = vec![id as u8];
-        let response = f.system(&SystemCommand::PutDictionary { bytes });
+        let response = f.system(&SystemOperation::PutDictionary { bytes });
         assert_eq!(response, SystemAnswer::Dictionary(id));
     }
     assert_eq!(f.shard.latest_dictionary(), 3);
     assert_eq!(f.shard.dictionary(2).unwrap(), Some(vec![2]));
     assert_eq!(f.shard.dictionary(4).unwrap(), None);
     for value in [b"a", b"b"] {
-        let command = SystemCommand::PutSetting { key: "skew".into(), value: value.to_vec() };
+        let command = SystemOperation::PutSetting { key: "skew".into(), value: value.to_vec() };
         assert_eq!(f.system(&command), SystemAnswer::Done);
         assert_eq!(f.shard.setting("skew").unwrap(), Some(value.to_vec()));
     }
     for mode in ["sequenced", "clocked"] {
-        f.system(&SystemCommand::PutSetting { key: "ordering".into(), value: mode.into() });
+        f.system(&SystemOperation::PutSetting { key: "ordering".into(), value: mode.into() });
         assert_eq!(f.shard.setting("ordering").unwrap(), Some("sequenced".into()), "write-once");
     }
-    assert_eq!(f.op(NOW, write("A", ZIP_A, 1, b"a")), OpOutcome::WrongShard);
+    assert_eq!(f.op(NOW, write("A", ZIP_A, 1, b"a")), Outcome::WrongShard);
 }
 
 #[test]
 fn a_data_shard_rejects_system_commands() {
     let mut f = Fixture::new();
-    let response = f.system(&SystemCommand::Form { map: map(1, 1) });
+    let response = f.system(&SystemOperation::Form { map: map(1, 1) });
     assert_eq!(response, SystemAnswer::WrongShard);
     assert_eq!(f.shard.map().unwrap(), None);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use platbook_protocol::group::codec::{join_owner, take_owner};
 use platbook_protocol::group::{ConsumerGroup, GroupSettings, Lease, Offset};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
@@ -17,13 +18,13 @@ const CATCH_UP: u8 = 3;
 /// bytes]`, then three lists with u32 counts: parameters as `[name][value]`, shards as `[id
 /// u32][position]` and members as `[name][until]`. Strings have a four-byte length prefix.
 pub(in crate::store) fn encode(group: &ConsumerGroup) -> Vec<u8> {
-    let GroupSettings { query, lease } = &group.settings;
+    let query = join_owner(group);
     let mut writer = Writer::versioned(VERSION)
         .u64(group.origin)
         .u64(group.generation)
         .u8(u8::from(group.is_paused))
         .bytes(&group.secret);
-    writer = write_lease(writer, *lease).u32(query.len() as u32);
+    writer = write_lease(writer, group.settings.lease).u32(query.len() as u32);
     for (name, value) in query {
         writer = writer.bytes32(name.as_bytes()).bytes32(value.as_bytes());
     }
@@ -62,8 +63,9 @@ pub(in crate::store) fn decode(bytes: &[u8]) -> Result<ConsumerGroup, LayoutErro
         members.insert(member, TimeMs(reader.u64()?));
     }
     reader.end()?;
+    let ownership = take_owner(&mut query);
     let settings = GroupSettings { query, lease };
-    Ok(ConsumerGroup { settings, secret, start, origin, generation, is_paused, members })
+    Ok(ConsumerGroup { settings, ownership, secret, start, origin, generation, is_paused, members })
 }
 
 /// `[version][origin][generation][moved][lease ms][lease bytes][position]`.
@@ -124,6 +126,8 @@ fn read_position(reader: &mut Reader<'_>) -> Result<Position, LayoutError> {
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::group::Ownership;
+
     use super::*;
 
     const LEASE: Lease = Lease { ms: 4, bytes: 5 };
@@ -133,6 +137,7 @@ mod tests {
         let settings = GroupSettings { query: vec![("zip".into(), "98103".into())], lease: LEASE };
         let group = ConsumerGroup {
             settings,
+            ownership: Ownership::Adoptable,
             secret: [7; 32],
             start: [(ShardId(6), Position::Follow { seq: Seq(9) })].into(),
             origin: 2,
@@ -157,7 +162,11 @@ mod tests {
         ]
         .concat();
         assert_eq!(encode(&group), golden);
-        assert_eq!(decode(&golden), Ok(group));
+        assert_eq!(decode(&golden).as_ref(), Ok(&group));
+        let owned = ConsumerGroup { ownership: Ownership::Owned("cert:a".into()), ..group };
+        let query = b"\x02\0\0\0\x03\0\0\0zip\x05\0\0\098103\x05\0\0\0owner\x06\0\0\0cert:a";
+        assert_eq!(encode(&owned), [&golden[..66], query, &golden[86..]].concat());
+        assert_eq!(decode(&encode(&owned)), Ok(owned));
         for cut in 0..golden.len() {
             assert!(decode(&golden[..cut]).is_err(), "cut at {cut}");
         }

@@ -1,8 +1,8 @@
 //! Encodings of suspects, quarantined messages and time index values.
 
 use platbook_protocol::TimeMs;
+use platbook_protocol::register::SuspectReason;
 use platbook_protocol::rpc::QuarantineRecord;
-use platbook_protocol::vetting::suspects::SuspectReason;
 
 use crate::store::layout::{LayoutError, Reader, Writer};
 

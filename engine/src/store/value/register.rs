@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::future::Misdated;
 use platbook_protocol::late::trail::Trail;
 use platbook_protocol::op::Body;
-use platbook_protocol::register::state::{Matched, RegisterState};
-use platbook_protocol::register::{Upsert, Version};
+use platbook_protocol::register::{Matched, Register, Upsert, Version};
 use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::{Digest, Revision, TimeMs, codec};
 
@@ -30,7 +30,7 @@ const HAS_SKETCH: u8 = 128;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct RegisterRecord {
     /// The register.
-    pub(in crate::store) register: RegisterState,
+    pub(in crate::store) register: Register,
     /// The proposer's clock at the last update. It never decreases.
     pub(in crate::store) touched: TimeMs,
     /// Whether the row of the current decision was found to be missing.
@@ -65,7 +65,7 @@ impl RegisterRecord {
             .u64(self.touched.0)
             .u64(register.revision.0)
             .u64(register.died.0)
-            .u64(Matched::to_stored(register.matched))
+            .u64(encode_matched(register.matched))
             .maybe_zip(register.zip.as_ref());
         if let Some(Upsert { version, zip }) = &register.upsert {
             writer = writer
@@ -99,14 +99,14 @@ impl RegisterRecord {
         let mut reader = Reader::versioned(bytes, version)?;
         let flags = reader.u8()?;
         let touched = TimeMs(reader.u64()?);
-        let mut register = RegisterState {
+        let mut register = Register {
             alive: flags & ALIVE != 0,
             held: flags & HELD != 0,
             revision: Revision(reader.u64()?),
             died: Revision(reader.u64()?),
-            matched: Matched::from_stored(reader.u64()?),
+            matched: decode_matched(reader.u64()?),
             zip: reader.maybe_zip()?,
-            ..RegisterState::default()
+            ..Register::default()
         };
         if flags & HAS_UPSERT != 0 {
             let version = Version {
@@ -152,9 +152,31 @@ pub(in crate::store) fn decode_held(bytes: &[u8]) -> Result<Body<'_>, LayoutErro
     Ok(Body { summary: reader.bytes(usize::from(len))?, frame: reader.rest() })
 }
 
+/// The two highest bits of the stored [`Matched`]. No revision or condition has the value that
+/// marks a write key.
+const MATCHED_MASK: u64 = 0b11 << 62;
+const MATCHED_KEY: u64 = 0b10 << 62;
+
+fn encode_matched(matched: Option<Matched>) -> u64 {
+    match matched {
+        Some(Matched::Key(key)) => MATCHED_KEY | key.bits(),
+        Some(Matched::Consumed(revision)) => revision.0,
+        None => 0,
+    }
+}
+
+fn decode_matched(bits: u64) -> Option<Matched> {
+    match bits {
+        0 => None,
+        _ if bits & MATCHED_MASK == MATCHED_KEY => Some(Matched::Key(WriteKey::from_bits(bits))),
+        _ => Some(Matched::Consumed(Revision(bits))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use platbook_protocol::Zip;
+    use platbook_protocol::register::{IF_ABSENT, IF_PRESENT};
 
     use super::*;
 
@@ -171,7 +193,7 @@ mod tests {
             trail: Trail::default(),
             sketch: None,
             misdated: None,
-            register: RegisterState {
+            register: Register {
                 upsert: Some(Upsert { version, zip: Zip::Unknown }),
                 delete: Some(TimeMs(7)),
                 alive: true,
@@ -219,5 +241,21 @@ mod tests {
         let body = Body { summary: b"sum", frame: b"frame" };
         assert_eq!(encode_held(&body), b"\x01\x03\0sumframe");
         assert_eq!(decode_held(b"\x01\x03\0sumframe"), Ok(body));
+    }
+
+    #[test]
+    fn no_condition_is_mistaken_for_a_key() {
+        let key = |bits| Some(Matched::Key(WriteKey::from_bits(bits)));
+        let consumed = |revision| Some(Matched::Consumed(revision));
+        for (matched, stored) in [
+            (None, 0),
+            (key(0), 0x8000_0000_0000_0000),
+            (key(7), 0x8000_0000_0000_0007),
+            (consumed(Revision(1)), 1),
+            (consumed(IF_ABSENT), u64::MAX - 1),
+            (consumed(IF_PRESENT), u64::MAX),
+        ] {
+            assert_eq!((encode_matched(matched), decode_matched(stored)), (stored, matched));
+        }
     }
 }

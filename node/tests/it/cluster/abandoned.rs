@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::op::{BATCH_OPS_MAX, Body, Op, OpList, OpOutcome};
+use platbook_protocol::command::{Operation, Outcome, Submission};
+use platbook_protocol::op::{BATCH_OPS_MAX, Body, OpList};
 use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::{NodeId, Slot, Zip};
 
@@ -32,16 +33,15 @@ async fn write(cluster: &mut Cluster, ids: &[String], zip: Zip, sent: u64, until
         for ids in ids.chunks(BATCH_OPS_MAX) {
             let mut admits = OpList::default();
             for id in ids {
-                let Op::Admit { mut admission, .. } = admit(id, zip, sent) else { unreachable!() };
+                let mut admission = admission(id, zip, sent);
                 admission.keep_body = until == Until::AdmittedWithBody;
                 let body = admission.keep_body.then_some(Body { summary: &[], frame: &[7; 1500] });
-                admits.push(&Op::Admit { id, admission, body });
+                admits.push(&Operation::Admit(Submission::new(id, admission, body)));
             }
             let mut writes = OpList::default();
             for (id, outcome) in ids.iter().zip(cluster.propose(shard, &admits).await) {
-                let OpOutcome::Admitted(Admitted {
-                    decision: Decision::Do { revision, .. }, ..
-                }) = outcome
+                let Outcome::Admitted(Admitted { decision: Decision::Do { revision, .. }, .. }) =
+                    outcome
                 else {
                     panic!("{outcome:?}")
                 };

@@ -5,13 +5,14 @@ mod abandoned;
 use std::time::Duration;
 
 use crate::harness::{Cluster, admit, now_ms, write_op};
+use platbook_protocol::command::{Operation, Outcome, Response, Submission};
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::op::{Body, Op, OpList, OpOutcome};
+use platbook_protocol::op::{Body, OpList};
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::register::Decision;
 use platbook_protocol::row::WriteOutcome;
 use platbook_protocol::rpc::{
-    Consistency, GetStatus, NodeStatus, Propose, Proposed, ReadRegisters, ReadRows, ReadZipState,
+    Consistency, GetStatus, NodeStatus, Propose, ReadRegisters, ReadRows, ReadZipState,
     ReplaceReplica, RowView, Scan, ZipState,
 };
 use platbook_protocol::{NodeId, ReplicaId, Revision, ShardId, Slot, Zip};
@@ -164,7 +165,7 @@ async fn a_message_is_admitted_once_and_its_row_is_read_back() {
     let decisions: Vec<Decision> = outcomes
         .into_iter()
         .map(|outcome| match outcome {
-            OpOutcome::Admitted(admitted) => admitted.decision,
+            Outcome::Admitted(admitted) => admitted.decision,
             other => panic!("unexpected outcome {other:?}"),
         })
         .collect();
@@ -173,7 +174,7 @@ async fn a_message_is_admitted_once_and_its_row_is_read_back() {
     let mut ops = OpList::default();
     ops.push(&write_op("one", ZIP, revision, b"{\"n\":1}"));
     let outcomes = cluster.propose(ShardId(1), &ops).await;
-    assert_eq!(outcomes, [OpOutcome::Written(WriteOutcome::Done)]);
+    assert_eq!(outcomes, [Outcome::Written(WriteOutcome::Done)]);
     let request = ReadRows {
         shard: ShardId(1),
         deadline_ms: 5_000,
@@ -198,10 +199,10 @@ async fn a_colocated_register_and_row_need_one_rpc_per_read_or_write() {
     let mut cluster = Cluster::start(1, 2).await;
     cluster.ready().await;
     let deliver = |id: &str, zip| {
-        let Op::Admit { id, admission, .. } = admit(id, zip, now_ms()) else { unreachable!() };
+        let admission = admission(id, zip, now_ms());
         let body = Some(Body { summary: b"", frame: b"{}" });
         let mut ops = OpList::default();
-        ops.push(&Op::Deliver { id, admission, body });
+        ops.push(&Operation::Deliver(Submission::new(id, admission, body)));
         ops
     };
     let map = cluster.learn_map().await;
@@ -211,7 +212,7 @@ async fn a_colocated_register_and_row_need_one_rpc_per_read_or_write() {
     let (here, elsewhere): (Vec<Zip>, Vec<Zip>) =
         zips.partition(|zip| cluster.shard_of(*zip) == shard);
     let outcomes = cluster.propose(shard, &deliver("one", elsewhere[0])).await;
-    assert!(matches!(outcomes[..], [OpOutcome::Admitted(_)]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [Outcome::Admitted(_)]), "{outcomes:?}");
     let consistency = Consistency::Linearizable;
     let request = ReadRegisters { shard, deadline_ms: 5_000, consistency, ids: vec!["one", "two"] };
     let views: Vec<ListingView> = cluster.call(NodeId(1), "/rpc/listings", &request).await;
@@ -224,8 +225,7 @@ async fn a_colocated_register_and_row_need_one_rpc_per_read_or_write() {
     let other = (0..100).map(|i| format!("id-{i}")).find(|id| shard_of_id(id) == shard);
     let other = other.expect("half of them are");
     let outcomes = cluster.propose(shard, &deliver(&other, here[0])).await;
-    let [OpOutcome::Delivered { verdict: Verdict::Acknowledge { revision, .. }, .. }] =
-        outcomes[..]
+    let [Outcome::Delivered { verdict: Verdict::Acknowledge { revision, .. }, .. }] = outcomes[..]
     else {
         panic!("{outcomes:?}")
     };
@@ -270,7 +270,7 @@ async fn an_oversized_proposal_is_rejected_without_fencing_the_leader() {
     let mut ops = OpList::default();
     ops.push(&write_op("large", zip, Revision(1 << 40), &frame));
     let propose = Propose { shard, deadline_ms: 5_000, count: 1, ops: ops.bytes() };
-    let refused = cluster.try_call::<_, Proposed>(leader, "/rpc/propose", &propose).await;
+    let refused = cluster.try_call::<_, Response>(leader, "/rpc/propose", &propose).await;
     let said = refused.expect_err("more than a log takes");
     let limit = platbook_protocol::op::PROPOSAL_BYTES_MAX.to_string();
     assert!(said.contains(&ops.bytes().len().to_string()) && said.contains(&limit), "{said}");

@@ -18,16 +18,16 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_engine::store::Inspection;
 use platbook_node::{Environment, NodeConfig, Simulated, Tuning};
-use platbook_protocol::codec;
+use platbook_protocol::command::{Outcome, Response};
 use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::map::ShardMap;
-use platbook_protocol::op::{OpList, OpOutcome};
+use platbook_protocol::op::OpList;
 use platbook_protocol::register::Decision;
 use platbook_protocol::row::WriteOutcome;
 use platbook_protocol::rpc::{
-    GetMap, GetStatus, MapAnswer, NodeStatus, Propose, Proposed, RpcError, Scan, ZipState, scan,
+    GetMap, GetStatus, MapAnswer, NodeStatus, Propose, RpcError, Scan, ZipState, scan,
 };
-use platbook_protocol::{NodeId, ReplicaId, ShardId, Slot, Zip};
+use platbook_protocol::{NodeId, ReplicaId, ShardId, Slot, Zip, codec};
 use platbook_server::Clock;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -399,19 +399,19 @@ impl Cluster {
         let mut ops = OpList::default();
         ops.push(&admit(id, zip, now_ms()));
         let outcomes = self.propose(home, &ops).await;
-        let OpOutcome::Admitted(admitted) = &outcomes[0] else { panic!("{outcomes:?}") };
+        let Outcome::Admitted(admitted) = &outcomes[0] else { panic!("{outcomes:?}") };
         let Decision::Do { revision, .. } = admitted.decision else { panic!("{admitted:?}") };
         let mut ops = OpList::default();
         ops.push(&write_op(id, zip, revision, frame));
         let outcomes = self.propose(self.shard_of(zip), &ops).await;
-        assert_eq!(outcomes, [OpOutcome::Written(WriteOutcome::Done)]);
+        assert_eq!(outcomes, [Outcome::Written(WriteOutcome::Done)]);
     }
 
-    pub(crate) async fn propose(&mut self, shard: ShardId, ops: &OpList) -> Vec<OpOutcome> {
+    pub(crate) async fn propose(&mut self, shard: ShardId, ops: &OpList) -> Vec<Outcome> {
         let (count, ops) = (ops.count() as u32, ops.bytes());
         let request = Propose { shard, deadline_ms: 5_000, count, ops };
-        let response: Proposed = self.call_leader(shard, "/rpc/propose", &request).await;
-        response.outcomes
+        let response: Response = self.call_leader(shard, "/rpc/propose", &request).await;
+        response.into_outcomes([ops])
     }
 
     pub(crate) async fn call_leader<Q: Encode, A: Decode<()>>(

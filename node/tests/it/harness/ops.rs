@@ -1,6 +1,7 @@
 //! Operations that the tests propose.
 
-use platbook_protocol::op::{Body, Op};
+use platbook_protocol::command::{Operation, Submission};
+use platbook_protocol::op::Body;
 use platbook_protocol::register::{Admission, Message, Upsert, Version};
 use platbook_protocol::{Digest, Revision, Slot, TimeMs, Zip};
 
@@ -19,20 +20,28 @@ fn digest_of(id: &str, zip: Zip) -> Digest {
     Digest(digest)
 }
 
-pub(crate) fn admit(id: &str, zip: Zip, sent: u64) -> Op<'_> {
+pub(crate) fn admission(id: &str, zip: Zip, sent: u64) -> Admission {
     let (at, digest) = (TimeMs(sent), digest_of(id, zip));
     let version = Version { modified: at, sent: at, digest, zoneless: false };
-    let admission = Admission {
+    Admission {
         message: Message::Upsert(Upsert { version, zip }),
         queued_at: TimeMs(sent),
         floor: Revision(0),
         if_match: None,
         keep_body: false,
-    };
-    Op::Admit { id, admission, body: None }
+    }
 }
 
-pub(crate) fn write_op<'a>(id: &'a str, zip: Zip, revision: Revision, frame: &'a [u8]) -> Op<'a> {
+pub(crate) fn admit(id: &str, zip: Zip, sent: u64) -> Operation<'_> {
+    Operation::Admit(Submission::new(id, admission(id, zip, sent), None))
+}
+
+pub(crate) fn write_op<'a>(
+    id: &'a str,
+    zip: Zip,
+    revision: Revision,
+    frame: &'a [u8],
+) -> Operation<'a> {
     let body = Body { summary: &[], frame };
-    Op::Write { id, zip, revision, digest: digest_of(id, zip), body }
+    Operation::Write { id, zip, revision, digest: digest_of(id, zip), body, cause: None }
 }

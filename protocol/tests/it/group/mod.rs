@@ -13,8 +13,9 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
-use platbook_protocol::group::state::{Group, GroupResult};
-use platbook_protocol::group::{Claim, GroupChange, GroupSettings, Lease, Offset};
+use platbook_protocol::group::{
+    Claim, ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease, Offset,
+};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 
@@ -59,7 +60,7 @@ struct World {
     /// Whether the members ask for ownership.
     has_owners: bool,
     commands: u64,
-    group: Group,
+    group: ConsumerGroup,
     offset: Option<Offset>,
     members: [Member; 2],
     /// The generation and sequence number of each acknowledgement in flight.
@@ -97,7 +98,7 @@ impl World {
         let settings = GroupSettings { query: Vec::new(), lease: LEASE };
         let start = [(SHARD, follow(0))].into();
         let create = GroupChange::Create { settings, secret: [0; 32], start };
-        let GroupResult::Stands(group) = create.apply(None, NOW, 1) else {
+        let GroupOutcome::Stands(group) = create.apply(None, NOW, 1) else {
             panic!("it is the first")
         };
         World {
@@ -164,8 +165,8 @@ impl World {
         let before = self.group.clone();
         self.commands += 1;
         match (GroupRequest { requester, action }).apply(Some(before.clone()), NOW, self.commands) {
-            GroupResult::Stands(group) => self.group = *group,
-            GroupResult::Taken(group) if *group == before => return Ok(false),
+            GroupOutcome::Stands(group) => self.group = *group,
+            GroupOutcome::Taken(group) if *group == before => return Ok(false),
             other => panic!("nobody deletes it: {other:?}"),
         }
         let is_handed_over = self.group.owner() != before.owner();

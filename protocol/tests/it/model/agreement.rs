@@ -13,8 +13,9 @@ use platbook_protocol::agreement::realign::Evidence;
 use platbook_protocol::coordination::{Answer, Coordination, Step};
 use platbook_protocol::history::Era;
 use platbook_protocol::read_by_id::{ReadById, ReadStep, Reading};
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
+use platbook_protocol::register::{
+    Admission, Context, Message, Recreate, Register, Upsert, Version,
+};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
@@ -40,7 +41,7 @@ fn histories() -> impl Iterator<Item = Vec<Message>> {
 
 #[derive(Clone, Debug, Default)]
 struct Listing {
-    register: RegisterState,
+    register: Register,
     rows: BTreeMap<Zip, Row>,
     clock: u64,
     /// The highest version in the change stream, as a consumer keeps it.
@@ -135,7 +136,7 @@ impl Listing {
 
     /// Returns the ZIP in which a read by ID finds the listing.
     fn read(&self) -> Option<Zip> {
-        let RegisterState { alive, zip, revision, died, ref old, .. } = self.register;
+        let Register { alive, zip, revision, died, ref old, .. } = self.register;
         let mut read = ReadById::new();
         let old = old.iter().copied().collect();
         read.on_register(Some(RegisterView { alive, zip, revision, died, old }));
@@ -179,7 +180,7 @@ fn the_decisions_of_a_damaged_leader_are_undone_or_reported() {
     for history in histories() {
         let right = after(&history);
         for (first, second) in (0..history.len().pow(2)).map(|at| (at / 4, at % 4)) {
-            let mut damaged = Listing { register: RegisterState::default(), ..right.clone() };
+            let mut damaged = Listing { register: Register::default(), ..right.clone() };
             damaged.deliver(history[first]);
             damaged.deliver(history[second]);
             let (first, last) = (TimeMs(right.clock + 1), TimeMs(damaged.clock));

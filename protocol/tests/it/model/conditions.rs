@@ -11,8 +11,9 @@ use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, Write
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::correction::{FUTURE_MS, Lowering};
 use platbook_protocol::fences::Fences;
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
+use platbook_protocol::register::{
+    Admission, Context, IF_ABSENT, Label, Message, Recreate, Register,
+};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;
 use platbook_protocol::{Revision, TimeMs};
@@ -75,7 +76,7 @@ enum Request {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct World {
-    register: RegisterState,
+    register: Register,
     rows: [Option<Row>; 2],
     horizons: [Revision; 2],
     before_reset: Option<[Revision; 2]>,
@@ -136,7 +137,7 @@ impl World {
             shard_floor: Revision(0),
             register_horizon: TimeMs(0),
         };
-        let response = match coordination.step() {
+        let response = match coordination.next() {
             Step::Admit(admission) => {
                 Answer::Admitted(self.register.admit(admission, coordination.tag(), &context))
             }
@@ -178,7 +179,7 @@ impl World {
         }
         let Some(mut coordination) = self.others[other].take() else { return false };
         self.advance(config, &mut coordination);
-        let is_finished = matches!(coordination.step(), Step::Finished(_));
+        let is_finished = matches!(coordination.next(), Step::Finished(_));
         self.others[other] = (!is_finished).then_some(coordination);
         true
     }
@@ -211,7 +212,7 @@ impl World {
         {
             self.writes[key].0 = self.register.revision;
         }
-        let Step::Finished(verdict) = coordination.step() else {
+        let Step::Finished(verdict) = coordination.next() else {
             return Ok(Request::Writing(coordination));
         };
         match verdict {
@@ -239,7 +240,7 @@ impl World {
     ) -> Result<Request, Violation> {
         match arbitration.next() {
             ArbitrationStep::ReadRegister => {
-                let RegisterState { alive, zip, revision, died, ref old, .. } = self.register;
+                let Register { alive, zip, revision, died, ref old, .. } = self.register;
                 let old = old.iter().copied().collect();
                 arbitration.on_register(Some(RegisterView { alive, zip, revision, died, old }));
             }

@@ -13,8 +13,7 @@ use platbook_protocol::late::trail::{Losers, Trail};
 use platbook_protocol::late::write::DatedWrite;
 use platbook_protocol::late::{Dating, Origin, Purpose, Received, Replay, Rule};
 use platbook_protocol::op::Body;
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
+use platbook_protocol::register::{Admission, Message, Recreate, Register, Upsert, Version};
 use platbook_protocol::row::{self, Effect, Row};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 use rand::rngs::StdRng;
@@ -35,7 +34,7 @@ enum Without {
 
 #[derive(Clone, Debug, Default, Hash)]
 struct World {
-    register: RegisterState,
+    register: Register,
     trail: Trail,
     rows: BTreeMap<Zip, Row>,
     routers: [Option<(Received, DatedWrite)>; 2],

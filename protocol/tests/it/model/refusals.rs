@@ -12,8 +12,7 @@ use platbook_protocol::correction::Lowering;
 use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::future::{Misdated, Screening, StoredRegister};
 use platbook_protocol::oracle::Oracle;
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admission, Context, Label, Message, Recreate};
+use platbook_protocol::register::{Admission, Context, Label, Message, Recreate, Register};
 use platbook_protocol::{Revision, TimeMs};
 
 use super::config::{START_MS, delete, upsert};
@@ -66,7 +65,7 @@ fn cluster_time(step: usize) -> TimeMs {
 struct World {
     step: usize,
     times: ShardTimes,
-    register: RegisterState,
+    register: Register,
     touched: TimeMs,
     misdated: Option<Misdated>,
     is_scanned: bool,
@@ -130,7 +129,7 @@ impl World {
     fn repair(&mut self, mutation: Option<Mutation>) {
         self.times.begin_check();
         if mutation == Some(Mutation::LoweredToThePresent) {
-            let RegisterState { upsert, delete, .. } = &mut self.register;
+            let Register { upsert, delete, .. } = &mut self.register;
             Lowering::of_shard(true_time(self.step), None).apply(upsert, delete, SKEW_MS);
         }
         if let Some(register) = self.times.lowered(self.stored(), SKEW_MS) {

@@ -16,7 +16,7 @@ impl World {
         }
         let before = self.register.revision;
         let context = self.context(config);
-        let mut admitted = self.register.admit(admission, &context);
+        let mut admitted = self.register.admit(admission, None, &context);
         if !matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. }) {
             for (i, sending) in config.sendings.iter().enumerate() {
                 self.admitted |= u8::from(sending.message == admission.message) << i;

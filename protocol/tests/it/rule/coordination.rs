@@ -19,7 +19,7 @@ fn rule() -> Context {
 /// Executes the pending admission.
 fn admit_step(coordination: &mut Coordination, register: &mut Register) -> Admission {
     let Step::Admit(admission) = coordination.next() else { panic!("an admission is due") };
-    let admitted = register.admit(admission, &rule());
+    let admitted = register.admit(admission, None, &rule());
     coordination.on(Answer::Admitted(admitted)).expect("an admission was due");
     admission
 }
@@ -165,7 +165,7 @@ fn the_sweeper_does_not_recreate_a_collected_register() {
     let mut collected = Register::default();
     let mut context = rule();
     context.register_horizon = context.clock;
-    assert_eq!(collected.admit(admission, &context).decision, Decision::TooOld);
+    assert_eq!(collected.admit(admission, None, &context).decision, Decision::TooOld);
     assert_eq!(collected, Register::default());
 }
 

@@ -6,7 +6,8 @@ use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::correction::Lowering;
 use platbook_protocol::register::{
-    Admitted, Context, Decision, IF_ABSENT, IF_PRESENT, Label, Message, Recreate, Register, Settled,
+    Admission, Admitted, Context, Decision, IF_ABSENT, IF_PRESENT, Label, Matched, Message,
+    Recreate, Register, Settled,
 };
 use platbook_protocol::row::WriteOutcome;
 use platbook_protocol::{Revision, TimeMs};
@@ -22,7 +23,7 @@ fn rule() -> Context {
 fn admit_if(register: &mut Register, message: Message, expected: Revision) -> Admitted {
     let mut admission = admission(message);
     admission.if_match = Some(expected);
-    register.admit(admission, &rule())
+    register.admit(admission, None, &rule())
 }
 
 /// A live listing in ZIP 0.
@@ -146,7 +147,7 @@ fn readmission_does_not_recheck_the_precondition() {
     let mut coordination = Coordination::new(conditional);
     let mut next = |coordination: &mut Coordination| {
         let Step::Admit(admission) = coordination.next() else { panic!("an admission is due") };
-        let admitted = register.admit(admission, &rule());
+        let admitted = register.admit(admission, None, &rule());
         coordination.on(Answer::Admitted(admitted)).expect("it was asked for");
         admission
     };
@@ -174,7 +175,7 @@ fn a_retry_after_busy_does_not_conflict_with_itself() {
     let mut conditional = admission(upsert(200, 200, 1, 2));
     conditional.if_match = Some(register.revision);
     let mut coordination = Coordination::new(conditional);
-    let admitted = register.admit(conditional, &rule());
+    let admitted = register.admit(conditional, None, &rule());
     coordination.on(Answer::Admitted(admitted)).expect("it was asked for");
     admit(&mut register, upsert(300, 300, 0, 3), &rule());
     coordination.on(Answer::Written(WriteOutcome::Superseded)).expect("a write was due");
@@ -182,7 +183,7 @@ fn a_retry_after_busy_does_not_conflict_with_itself() {
     coordination.on(Answer::Settled(Settled::NotCurrent)).expect("something was erased");
     for _ in 0..2 {
         let Step::Admit(admission) = coordination.next() else { panic!("an admission is due") };
-        let admitted = register.admit(admission, &rule());
+        let admitted = register.admit(admission, None, &rule());
         assert_eq!(admitted.decision, Decision::Busy);
         coordination.on(Answer::Admitted(admitted)).expect("it was asked for");
         assert_eq!(coordination.next(), Step::Finished(Verdict::Busy));
@@ -200,7 +201,8 @@ fn a_readmitted_write_does_not_outrank_a_successor_whose_times_were_lowered() {
         (held.if_match, held.keep_body) = (tag.map(|_| register.revision), true);
         let mut first = Coordination::tagged(held, tag);
         let Step::Admit(admission) = first.next() else { panic!("an admission is due") };
-        first.on(Answer::Admitted(register.admit(admission, &rule()))).expect("it was asked for");
+        let admitted = register.admit(admission, first.tag(), &rule());
+        first.on(Answer::Admitted(admitted)).expect("it was asked for");
         first.on(Answer::Written(WriteOutcome::Done)).expect("a write was due");
         first.on(Answer::Erased).expect("the old ZIP is erased");
 
@@ -212,7 +214,7 @@ fn a_readmitted_write_does_not_outrank_a_successor_whose_times_were_lowered() {
 
         first.on(Answer::Settled(Settled::NotCurrent)).expect("something was erased");
         let Step::Admit(again) = first.next() else { panic!("an admission is due") };
-        register.admit(again, &rule());
+        register.admit(again, first.tag(), &rule());
         assert_eq!(register, successor, "{tag:?}");
         let with_times = admit(&mut register, message, &rule());
         assert_eq!(with_times.label, Label::Applied, "its times would win");
@@ -250,4 +252,17 @@ fn if_present_matches_any_revision() {
     assert!(matches!(again.decision, Decision::Do { target: None, .. }), "{again:?}");
     assert_eq!(register, dead);
     assert_refused(&mut register, delete(500), IF_PRESENT);
+}
+
+#[test]
+fn a_keyed_write_is_never_too_old_and_its_retry_is_recognised() {
+    let context = Context { register_horizon: TimeMs(100), ..rule() };
+    let write = Admission { if_match: Some(IF_ABSENT), ..admission(delete(5)) };
+    let key = WriteKey::from_bits(7);
+    let tag = Some(Tag::Key(key));
+    let mut register = Register::default();
+    assert_eq!(register.admit(write, None, &context).decision, Decision::TooOld);
+    assert_eq!(register.admit(write, tag, &context).label, Label::Applied);
+    assert_eq!(register.matched, Some(Matched::Key(key)));
+    assert_eq!(register.admit(write, tag, &context).label, Label::Duplicate);
 }

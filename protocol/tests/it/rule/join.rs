@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use platbook_protocol::TimeMs;
 use platbook_protocol::oracle::{FinalState, Oracle};
 use platbook_protocol::register::{
-    Context, Decision, Message, Recreate, Register, Suspicion, Upsert,
+    Context, Decision, Message, Recreate, Register, SuspectReason, Upsert,
 };
 
 use crate::rule::universe::{Seeded, admit, context, delete, numbered, upsert, without_zone};
@@ -71,7 +71,7 @@ fn after(messages: &[Message], context: &Context) -> (Register, bool) {
     for message in messages {
         let before = register.revision;
         let admitted = admit(&mut register, *message, context);
-        noticed |= admitted.suspect == Some(Suspicion::ModifiedBeforeDelete);
+        noticed |= admitted.suspect == Some(SuspectReason::ModifiedBeforeDelete);
         assert!(register.revision >= before, "a revision fell: {messages:?}");
         assert!(!register.alive || register.zip.is_some(), "{messages:?}");
         let home = register.zip.filter(|_| register.alive);
@@ -210,7 +210,7 @@ fn check_feed(feed: &[(String, Message)], oracle: &Oracle, mode: &Mode, seed: u6
     for (id, message) in feed {
         let register = registers.entry(id).or_default();
         let admitted = admit(register, *message, &mode.context);
-        if admitted.suspect == Some(Suspicion::ModifiedBeforeDelete) {
+        if admitted.suspect == Some(SuspectReason::ModifiedBeforeDelete) {
             noticed.insert(id, true);
         }
     }
@@ -292,9 +292,9 @@ fn maximum_values_do_not_overflow() {
     context.clock = TimeMs(u64::MAX);
     let mut greatest = crate::rule::universe::admission(upsert(u64::MAX, u64::MAX, 0, 1));
     greatest.floor = platbook_protocol::Revision(u64::MAX);
-    register.admit(greatest, &context);
+    register.admit(greatest, None, &context);
     greatest.if_match = Some(register.revision);
     greatest.message = upsert(u64::MAX, u64::MAX, 1, 2);
-    register.admit(greatest, &context);
+    register.admit(greatest, None, &context);
     admit(&mut register, delete(u64::MAX), &context);
 }

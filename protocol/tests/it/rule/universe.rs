@@ -54,7 +54,7 @@ pub(crate) fn admission(message: Message) -> Admission {
 
 /// Admits a message unconditionally.
 pub(crate) fn admit(register: &mut Register, message: Message, context: &Context) -> Admitted {
-    register.admit(admission(message), context)
+    register.admit(admission(message), None, context)
 }
 
 /// A small, portable SplitMix64 generator.

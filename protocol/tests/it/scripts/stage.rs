@@ -234,7 +234,7 @@ impl Stage {
             shard_floor: Revision(0),
             register_horizon: self.register_horizon,
         };
-        let admitted = self.register.admit(admission, &context);
+        let admitted = self.register.admit(admission, None, &context);
         let label = show_label(admitted.label);
         let suspect = admitted.suspect.map_or(String::new(), |why| format!(", suspect: {why:?}"));
         let decision = match &admitted.decision {

@@ -11,9 +11,9 @@ use platbook_listing::visibility::deciding_flag;
 use platbook_listing::{Listing, Status, Visibility};
 use platbook_protocol::ordering::SEQUENCED;
 use platbook_protocol::problem::Code;
+use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::rpc::{Consistency, ListKind};
 use platbook_protocol::status::Explanation;
-use platbook_protocol::vetting::suspects::Standing;
 use platbook_protocol::{ListingId, Revision, TimeMs, Zip};
 use tokio::time::Instant;
 
@@ -35,7 +35,7 @@ const READS_MAX: usize = 3;
 struct Facts {
     id: ListingId,
     is_sequenced: bool,
-    winners: Standing,
+    winners: Winners,
     readable: Option<Readable>,
     quarantine: Quarantine,
 }
@@ -97,10 +97,10 @@ async fn read(
     app: &App,
     id: &ListingId,
     deadline: Instant,
-) -> Result<(Standing, Option<Found>), ApiError> {
+) -> Result<(Winners, Option<Found>), ApiError> {
     let mut reads = 0;
     loop {
-        let winners = look_up::<Standing>(app.shards.leaders(), "explain", id, deadline).await?;
+        let winners = look_up::<Winners>(app.shards.leaders(), "explain", id, deadline).await?;
         let winners = winners.ok_or_else(|| {
             let detail = "a node runs an earlier release: upgrade all nodes to explain listings";
             ApiError::new(Code::EarlierRelease, detail)
@@ -165,9 +165,9 @@ async fn search_quarantine(app: &App, id: &ListingId, deadline: Instant) -> Quar
 impl Facts {
     fn state(&self) -> &'static str {
         match self.winners {
-            Standing { suspect: Some(_), .. } => "suspect",
-            Standing { alive: true, .. } => "live",
-            Standing { delete: Some(_), .. } => "deleted",
+            Winners { suspect: Some(_), .. } => "suspect",
+            Winners { alive: true, .. } => "live",
+            Winners { delete: Some(_), .. } => "deleted",
             _ if self.quarantine.count > 0 => "quarantined",
             _ => "unknown",
         }

@@ -1,8 +1,8 @@
 //! Words the facts about a listing. The register has already decided, so nothing here does.
 
 use platbook_listing::{HiddenReason, Visibility};
-use platbook_protocol::register::Version;
-use platbook_protocol::vetting::suspects::{Standing, SuspectReason};
+use platbook_protocol::register::{SuspectReason, Version};
+use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::{TimeMs, Zip};
 
 use super::{Facts, NamedFlag, Quarantine, Readable, Rejected};
@@ -43,8 +43,8 @@ fn conclusion(facts: &Facts) -> String {
         (Some(Readable { zip, revision, .. }), _) => {
             format!("live in ZIP {zip} at revision {revision}")
         }
-        (None, Standing { alive: true, .. }) => "accepted, but cannot be read yet".into(),
-        (None, Standing { delete: Some(_), .. }) => "deleted".into(),
+        (None, Winners { alive: true, .. }) => "accepted, but cannot be read yet".into(),
+        (None, Winners { delete: Some(_), .. }) => "deleted".into(),
         (None, _) if facts.quarantine.count > 0 => {
             "quarantined: the store has only rejected messages for it".into()
         }
@@ -112,7 +112,7 @@ fn delete(sent: TimeMs, is_sequenced: bool) -> String {
     format!("The newest delete was sent at {}.", time(sent))
 }
 
-fn ruling(winners: &Standing, is_sequenced: bool) -> Option<&'static str> {
+fn ruling(winners: &Winners, is_sequenced: bool) -> Option<&'static str> {
     let sent = winners.upsert.map(|upsert| upsert.version.sent);
     Some(match (sent, winners.delete) {
         (None, None) => return None,
@@ -237,7 +237,7 @@ mod tests {
         let facts = Facts {
             id: "A".parse().expect("an ID"),
             is_sequenced: false,
-            winners: Standing { alive: true, revision, suspect, ..Standing::default() },
+            winners: Winners { alive: true, revision, suspect, ..Winners::default() },
             readable: None,
             quarantine: Quarantine::default(),
         };

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use platbook_protocol::late::trail::{Losers, Trail};
 use platbook_protocol::late::{Dating, Origin, Purpose, Received, Rule};
-use platbook_protocol::register::state::RegisterState;
-use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
+use platbook_protocol::register::{
+    Admission, Context, Message, Recreate, Register, Upsert, Version,
+};
 use platbook_protocol::{Digest, Revision, Zip};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -65,7 +66,7 @@ impl Change {
 
 #[derive(Default)]
 pub(super) struct Store {
-    pub(super) registers: HashMap<String, (RegisterState, Trail)>,
+    pub(super) registers: HashMap<String, (Register, Trail)>,
     /// What the warehouse has not read yet.
     pub(super) changes: Vec<Change>,
     pub(super) reports: Vec<Report>,
