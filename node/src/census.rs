@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::store::headcount::{Headcount, headcount};
+use platbook_engine::store::Headcount;
 use platbook_protocol::ShardId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -64,7 +64,7 @@ async fn count(node: &Node, shard: &Shard, busy: &mut Duration) -> Option<Headco
         // Waiting for a thread costs nothing, so on a busy node it must not lengthen the pause.
         let timed = move || {
             let started = Instant::now();
-            (headcount(&store), started.elapsed())
+            (store.headcount(), started.elapsed())
         };
         // The step keeps the database open, so shutdown must wait for it as for a write.
         let (counted, elapsed) = node.write(timed).await.ok()?;

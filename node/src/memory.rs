@@ -7,10 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::store::Store;
-use platbook_engine::store::ordering_cache::{
-    OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage,
-};
+use platbook_engine::store::{OrderingCacheUsage, Store};
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -82,8 +79,8 @@ impl Memory {
 
     /// Divides `size` between the caches of a store.
     fn resize(&self, store: &Store, size: u64, lasting: u64) {
-        limit_ordering_cache(store, self.ordering_cache_limit(lasting, self.ordering_cache_bytes));
-        store.resize_block_cache(size.saturating_sub(ordering_cache_usage(store).bytes));
+        store.limit_ordering_cache(self.ordering_cache_limit(lasting, self.ordering_cache_bytes));
+        store.resize_block_cache(size.saturating_sub(store.ordering_cache_usage().bytes));
     }
 
     /// Returns the size of both caches that keeps the process within its budget, given its resident
@@ -112,7 +109,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
         let is_urgent = resident > memory.max / 100 * URGENT_PERCENT
             && lasting > memory.block_cache_bytes / CACHE_SHRINK_MAX;
         let may_trim = Instant::now() >= if is_urgent { next_urgent_trim } else { next_trim };
-        let earlier = std::mem::replace(&mut ordering, ordering_cache_usage(&store));
+        let earlier = std::mem::replace(&mut ordering, store.ordering_cache_usage());
         let is_short = size < memory.block_cache_bytes
             || memory.block_cache_target(resident, store.cache_bytes() + ordering.bytes) < size;
         // Any lookup may have changed what the ordering cache needs.

@@ -1,6 +1,6 @@
 //! A node's metrics, in Prometheus' text format.
 
-use platbook_engine::store::ordering_cache::{OrderingCacheUsage, ordering_cache_usage};
+use platbook_engine::store::OrderingCacheUsage;
 use platbook_server::metrics::Page;
 use platbook_server::{FullResponse, Status};
 
@@ -147,7 +147,7 @@ fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {
     put("platbook_store_memtable_bytes", "Memtable size.", store.memtable_bytes as f64);
     put("platbook_store_cache_bytes", "Block cache usage.", store.cache_bytes as f64);
     let OrderingCacheUsage { bytes, limit_bytes, keys, hits, misses } =
-        ordering_cache_usage(&disk.store);
+        disk.store.ordering_cache_usage();
     put("platbook_store_ordering_cache_bytes", "Ordering cache usage.", bytes as f64);
     put(
         "platbook_store_ordering_cache_limit_bytes",

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use platbook_engine::log::{Files, LogConfig, OsFiles, SharedLog, WriterKind};
-use platbook_engine::store::ordering_cache::limit_ordering_cache;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;
@@ -209,7 +208,7 @@ impl Node {
         };
         let store =
             Store::open_with_compaction(config, self.tuning.compaction, budget.starts_paused)?;
-        limit_ordering_cache(&store, self.memory.ordering_cache_bytes);
+        store.limit_ordering_cache(self.memory.ordering_cache_bytes);
         Ok(Disk { identity, log, store, budget })
     }
 

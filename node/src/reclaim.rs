@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_engine::store::Compaction;
-use platbook_engine::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};
+use platbook_engine::store::{Compaction, SlotUsage};
 use platbook_protocol::{Slot, SlotRange};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -187,7 +186,7 @@ async fn estimate(node: &Node) -> Option<Vec<SlotUsage>> {
             let last = Slot(first.saturating_add(SLOTS_PER_STEP - 1)).min(slots.last);
             let step = SlotRange { first: Slot(first), last };
             let store = shard.store().clone();
-            match node.write(move || slot_usage(&store, step)).await.ok()? {
+            match node.write(move || store.slot_usage(step)).await.ok()? {
                 Ok(found) => usage.extend(found),
                 Err(error) => {
                     warn!(shard = %shard.id(), %error, "failed to estimate the garbage");
@@ -214,8 +213,8 @@ async fn compact(node: &Node, extents: &[Extent], limits: Limits, version: impl 
         let store = node.disk().store.clone();
         // A failed compaction is a background error, which stops the node.
         let compacted = node.write(move || match extent {
-            Extent::Slots(slots) => compact_slots(&store, slots),
-            Extent::All => compact_all(&store),
+            Extent::Slots(slots) => store.compact_slots(slots),
+            Extent::All => store.compact_all(),
         });
         if compacted.await.is_err() {
             return;

@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use platbook_engine::store::contents::check::Check;
+use platbook_engine::store::Check;
 use platbook_protocol::TimeMs;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;

@@ -7,9 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_engine::store::Store;
-use platbook_engine::store::silent_loss::{
-    count_rows_for_test, lose_registers_for_test, lose_zip_for_test,
-};
 use platbook_protocol::{NodeId, Zip};
 
 use crate::story;
@@ -57,13 +54,13 @@ impl Copies {
         let has_it = self.correct().contains(&node);
         let store = self.open.get(&node).filter(|_| has_it);
         // A node that is stopping has closed its store.
-        store.is_some_and(|store| lose_zip_for_test(store, ARCHIVE_ZIP, with_totals).is_ok())
+        store.is_some_and(|store| store.lose_zip_for_test(ARCHIVE_ZIP, with_totals).is_ok())
     }
 
     /// Removes registers from a running node.
     pub(crate) fn lose_registers(&self, node: NodeId, ids: &[String]) -> Result<(), String> {
         let store = self.open.get(&node).ok_or("the node to damage is not running")?;
-        lose_registers_for_test(store, ids).map_err(|error| error.to_string())
+        store.lose_registers_for_test(ids).map_err(|error| error.to_string())
     }
 
     /// Returns the nodes that have the whole archive.
@@ -82,7 +79,7 @@ impl Copies {
     fn look(&mut self) {
         let before = self.correct.clone();
         for (node, store) in &self.open {
-            let rows = count_rows_for_test(store, ARCHIVE_ZIP).expect("the store is readable");
+            let rows = store.count_rows_for_test(ARCHIVE_ZIP).expect("the store is readable");
             if rows == ARCHIVE_LISTINGS {
                 self.correct.insert(*node);
             } else {

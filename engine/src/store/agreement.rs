@@ -42,22 +42,21 @@ pub(super) fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, LayoutError> {
     Ok(value)
 }
 
-/// Returns the comparison that the shard has yet to finish, if any.
-pub fn due_comparison(
-    store: &ShardStore,
-    may_wait: MayWait,
-) -> Result<Option<DueComparison>, StoreError> {
-    let key = Key::Comparison(store.id());
-    let found = store.inner.db().get_with(may_wait, &key.encode(), decode::<DueComparison>)?;
-    found.transpose().map_err(|source| key.corrupt(source))
-}
+impl ShardStore {
+    /// Returns the comparison that the shard has yet to finish, if any.
+    pub fn due_comparison(&self, may_wait: MayWait) -> Result<Option<DueComparison>, StoreError> {
+        let key = Key::Comparison(self.id());
+        let found = self.inner.db().get_with(may_wait, &key.encode(), decode::<DueComparison>)?;
+        found.transpose().map_err(|source| key.corrupt(source))
+    }
 
-/// Returns the shard's tenures.
-pub fn tenures(store: &ShardStore) -> Result<Vec<Tenure>, StoreError> {
-    let snapshot = store.inner.db().snapshot();
-    let earlier = read_at(&snapshot, &Key::EarlierTenures(store.id()), decode::<Vec<Tenure>>)?;
-    let current = read_at(&snapshot, &Key::Tenure(store.id()), decode::<Tenure>)?;
-    Ok(earlier.into_iter().flatten().chain(current).collect())
+    /// Returns the shard's tenures.
+    pub fn tenures(&self) -> Result<Vec<Tenure>, StoreError> {
+        let snapshot = self.inner.db().snapshot();
+        let earlier = read_at(&snapshot, &Key::EarlierTenures(self.id()), decode::<Vec<Tenure>>)?;
+        let current = read_at(&snapshot, &Key::Tenure(self.id()), decode::<Tenure>)?;
+        Ok(earlier.into_iter().flatten().chain(current).collect())
+    }
 }
 
 /// Some consecutive rows and registers of a shard.
@@ -71,43 +70,45 @@ pub struct ComparisonPage {
     pub next: Option<ComparisonCursor>,
 }
 
-/// Reads up to `keys_max` keys from `from` on. Returns `None` if the slot is not the shard's.
-pub fn comparison_page(
-    store: &ShardStore,
-    from: &ComparisonCursor,
-    keys_max: usize,
-) -> Result<Option<ComparisonPage>, StoreError> {
-    // The metadata is much smaller than the rows, but older rows get theirs only gradually.
-    let rows = if store.is_migrated()? { SlotList::RowMetadata } else { SlotList::Rows };
-    let snapshot = store.inner.db().snapshot();
-    let Some(slots) = store.slots().filter(|slots| slots.contains(Slot(from.slot))) else {
-        return Ok(None);
-    };
-    let all = key::slots_range(slots);
-    let mut cursor = snapshot.cursor(&all.lower, &all.upper, Access::Sparse)?;
-    cursor.seek(&key::within_slot(Slot(from.slot), &from.key))?;
-    let mut page =
-        ComparisonPage { next: ComparisonCursor::after(slots.last), ..Default::default() };
-    for visited in 0.. {
-        let Some((bytes, value)) = cursor.entry() else { break };
-        let (slot, rest) = key::split_slot(bytes).unwrap_or((slots.last, &[]));
-        if visited >= keys_max {
-            page.next = Some(ComparisonCursor { slot: slot.0, key: rest.to_vec() });
-            break;
-        }
-        let lists = [key::registers_range(slot), rows.range(slot)];
-        let ends_later = |list: &KeyRange| bytes < list.upper.as_slice();
-        match lists.into_iter().find(ends_later) {
-            Some(list) if list.contains(bytes) => {
-                page.push(bytes, value)?;
-                cursor.advance()?;
+impl ShardStore {
+    /// Reads up to `keys_max` keys from `from` on. Returns `None` if the slot is not the shard's.
+    pub fn comparison_page(
+        &self,
+        from: &ComparisonCursor,
+        keys_max: usize,
+    ) -> Result<Option<ComparisonPage>, StoreError> {
+        // The metadata is much smaller than the rows, but older rows get theirs only gradually.
+        let rows = if self.is_migrated()? { SlotList::RowMetadata } else { SlotList::Rows };
+        let snapshot = self.inner.db().snapshot();
+        let Some(slots) = self.slots().filter(|slots| slots.contains(Slot(from.slot))) else {
+            return Ok(None);
+        };
+        let all = key::slots_range(slots);
+        let mut cursor = snapshot.cursor(&all.lower, &all.upper, Access::Sparse)?;
+        cursor.seek(&key::within_slot(Slot(from.slot), &from.key))?;
+        let mut page =
+            ComparisonPage { next: ComparisonCursor::after(slots.last), ..Default::default() };
+        for visited in 0.. {
+            let Some((bytes, value)) = cursor.entry() else { break };
+            let (slot, rest) = key::split_slot(bytes).unwrap_or((slots.last, &[]));
+            if visited >= keys_max {
+                page.next = Some(ComparisonCursor { slot: slot.0, key: rest.to_vec() });
+                break;
             }
-            Some(list) => cursor.seek(&list.lower)?,
-            None if slot >= slots.last => break,
-            None => cursor.seek(&key::registers_range(Slot(slot.0 + 1)).lower)?,
+            let lists = [key::registers_range(slot), rows.range(slot)];
+            let ends_later = |list: &KeyRange| bytes < list.upper.as_slice();
+            match lists.into_iter().find(ends_later) {
+                Some(list) if list.contains(bytes) => {
+                    page.push(bytes, value)?;
+                    cursor.advance()?;
+                }
+                Some(list) => cursor.seek(&list.lower)?,
+                None if slot >= slots.last => break,
+                None => cursor.seek(&key::registers_range(Slot(slot.0 + 1)).lower)?,
+            }
         }
+        Ok(Some(page))
     }
-    Ok(Some(page))
 }
 
 impl ComparisonPage {
@@ -143,29 +144,33 @@ pub struct Expectation {
     pub zips: BTreeSet<Zip>,
 }
 
-/// Returns what the shard expects of a listing's rows.
-pub fn expectation(store: &ShardStore, id: &str) -> Result<Expectation, StoreError> {
-    let record = super::shard::read(store.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
-    let RegisterRecord { register, is_half_written, trail, .. } = record.unwrap_or_default();
-    let known = register.zip.into_iter().chain(register.upsert.map(|upsert| upsert.zip));
-    let zips = known.chain(register.old.iter().chain(trail.zips()).copied()).collect();
-    Ok(Expectation { register, is_half_written, zips })
-}
+impl ShardStore {
+    /// Returns what the shard expects of a listing's rows.
+    pub fn expectation(&self, id: &str) -> Result<Expectation, StoreError> {
+        let record =
+            super::shard::read(self.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
+        let RegisterRecord { register, is_half_written, trail, .. } = record.unwrap_or_default();
+        let known = register.zip.into_iter().chain(register.upsert.map(|upsert| upsert.zip));
+        let zips = known.chain(register.old.iter().chain(trail.zips()).copied()).collect();
+        Ok(Expectation { register, is_half_written, zips })
+    }
 
-/// Returns what the sweeper needs to complete a register, or `None` if it is settled.
-pub fn unsettled_register(
-    store: &ShardStore,
-    id: &str,
-) -> Result<Option<(Option<Received>, Unsettled)>, StoreError> {
-    let snapshot = store.inner.db().snapshot();
-    let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
-    let Some(record) = record.filter(|record| record.register.is_unsettled()) else {
-        return Ok(None);
-    };
-    let held = read_at(&snapshot, &Key::Held(id), |value| decode_held(value).map(HeldBody::from))?;
-    let register = record.register;
-    let unsettled = Unsettled { since: record.touched, id: id.to_string(), register, held };
-    Ok(Some((store.deciding_message(id)?, unsettled)))
+    /// Returns what the sweeper needs to complete a register, or `None` if it is settled.
+    pub fn unsettled_register(
+        &self,
+        id: &str,
+    ) -> Result<Option<(Option<Received>, Unsettled)>, StoreError> {
+        let snapshot = self.inner.db().snapshot();
+        let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
+        let Some(record) = record.filter(|record| record.register.is_unsettled()) else {
+            return Ok(None);
+        };
+        let held =
+            read_at(&snapshot, &Key::Held(id), |value| decode_held(value).map(HeldBody::from))?;
+        let register = record.register;
+        let unsettled = Unsettled { since: record.touched, id: id.to_string(), register, held };
+        Ok(Some((self.deciding_message(id)?, unsettled)))
+    }
 }
 
 #[cfg(test)]

@@ -9,15 +9,17 @@ use crate::error::StoreError;
 
 const VERSION: u8 = 1;
 
-/// Returns the current version of a checkpoint.
-pub fn checkpoint_of(store: &ShardStore, name: &str) -> Result<Option<Checkpoint>, StoreError> {
-    read(store.inner.db(), &Key::Checkpoint(store.inner.shard, name), decode)
-}
+impl ShardStore {
+    /// Returns the current version of a checkpoint.
+    pub fn checkpoint(&self, name: &str) -> Result<Option<Checkpoint>, StoreError> {
+        read(self.inner.db(), &Key::Checkpoint(self.inner.shard, name), decode)
+    }
 
-/// Returns the names of all checkpoints, in order.
-pub fn checkpoint_names(store: &ShardStore) -> Result<Vec<String>, StoreError> {
-    let found = store.named(&key::checkpoints_range(store.inner.shard), |_| Ok(()))?;
-    Ok(found.into_iter().map(|(name, ())| name).collect())
+    /// Returns the names of all checkpoints, in order.
+    pub fn checkpoint_names(&self) -> Result<Vec<String>, StoreError> {
+        let found = self.named(&key::checkpoints_range(self.inner.shard), |_| Ok(()))?;
+        Ok(found.into_iter().map(|(name, ())| name).collect())
+    }
 }
 
 pub(super) fn encode(checkpoint: &Checkpoint) -> Vec<u8> {

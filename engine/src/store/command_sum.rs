@@ -93,10 +93,12 @@ impl AppliedCommands {
     }
 }
 
-/// Returns what a replica has applied, or `None` below format level 7.
-pub fn applied_commands(store: &ShardStore) -> Option<AppliedCommands> {
-    let state = store.inner.shown_state();
-    Some(AppliedCommands { index: state.position?.index, sum: state.command_sum? })
+impl ShardStore {
+    /// Returns what a replica has applied, or `None` below format level 7.
+    pub fn applied_commands(&self) -> Option<AppliedCommands> {
+        let state = self.inner.shown_state();
+        Some(AppliedCommands { index: state.position?.index, sum: state.command_sum? })
+    }
 }
 
 #[cfg(test)]

@@ -11,9 +11,11 @@ use crate::error::StoreError;
 
 const VERSION: u8 = 1;
 
-/// Returns a shard's eras. They cover every change that was read from the store before this call.
-pub fn eras_of(store: &ShardStore) -> Result<Eras, StoreError> {
-    Ok(read(store.inner.db(), &Key::Eras(store.id()), decode)?.unwrap_or_default())
+impl ShardStore {
+    /// Returns a shard's eras. They cover every change that was read from the store before this call.
+    pub fn eras(&self) -> Result<Eras, StoreError> {
+        Ok(read(self.inner.db(), &Key::Eras(self.id()), decode)?.unwrap_or_default())
+    }
 }
 
 /// `[version]`, then for each era `[first change u64][era u32]`.

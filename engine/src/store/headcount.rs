@@ -97,43 +97,45 @@ impl Counter {
     }
 }
 
-/// Returns the count of a shard. After a restart, a snapshot or a split, this first performs one
-/// step of a scan per call, and returns `None`.
-///
-/// # Errors
-///
-/// Fails if the shard cannot be read. The next call starts the scan again.
-pub fn headcount(store: &ShardStore) -> Result<Option<Headcount>, StoreError> {
-    let (inner, counter) = (&store.inner, &store.inner.counter);
-    let _alone = counter.stepping.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Progress { count, next: BUCKETS.., .. } = *counter.lock() {
-        return Ok(Some(count));
-    }
-    let (snapshot, slots, resets) = inner.write_alone(|| {
+impl ShardStore {
+    /// Returns the count of a shard. After a restart, a snapshot or a split, this first performs one
+    /// step of a scan per call, and returns `None`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the shard cannot be read. The next call starts the scan again.
+    pub fn headcount(&self) -> Result<Option<Headcount>, StoreError> {
+        let (inner, counter) = (&self.inner, &self.inner.counter);
+        let _alone = counter.stepping.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Progress { count, next: BUCKETS.., .. } = *counter.lock() {
+            return Ok(Some(count));
+        }
+        let (snapshot, slots, resets) = inner.write_alone(|| {
+            let mut progress = counter.lock();
+            let first = Slot((progress.next as u16) << 8);
+            progress.next += STEP_BUCKETS;
+            let last = Slot(((progress.next << 8) - 1) as u16);
+            let own = inner.slots();
+            let slots =
+                own.map(|own| SlotRange { first: first.max(own.first), last: last.min(own.last) });
+            Ok((inner.db().snapshot(), slots.filter(|it| it.first <= it.last), progress.resets))
+        })?;
+        let Some(slots) = slots else { return Ok(None) };
+        let mut found = Headcount::default();
+        let listings = visit(&snapshot, SlotList::Zips, slots, |_, value| {
+            ZipTotals::decode(value).map(|totals| found.listings += totals.count)
+        });
+        let suspects = |()| {
+            visit(&snapshot, SlotList::Suspects, slots, |_, _| {
+                found.suspects += 1;
+                Ok(())
+            })
+        };
+        listings.and_then(suspects).inspect_err(|_| counter.reset())?;
         let mut progress = counter.lock();
-        let first = Slot((progress.next as u16) << 8);
-        progress.next += STEP_BUCKETS;
-        let last = Slot(((progress.next << 8) - 1) as u16);
-        let own = inner.slots();
-        let slots =
-            own.map(|own| SlotRange { first: first.max(own.first), last: last.min(own.last) });
-        Ok((inner.db().snapshot(), slots.filter(|it| it.first <= it.last), progress.resets))
-    })?;
-    let Some(slots) = slots else { return Ok(None) };
-    let mut found = Headcount::default();
-    let listings = visit(&snapshot, SlotList::Zips, slots, |_, value| {
-        ZipTotals::decode(value).map(|totals| found.listings += totals.count)
-    });
-    let suspects = |()| {
-        visit(&snapshot, SlotList::Suspects, slots, |_, _| {
-            found.suspects += 1;
-            Ok(())
-        })
-    };
-    listings.and_then(suspects).inspect_err(|_| counter.reset())?;
-    let mut progress = counter.lock();
-    if progress.resets == resets {
-        progress.count = progress.count + found;
+        if progress.resets == resets {
+            progress.count = progress.count + found;
+        }
+        Ok(None)
     }
-    Ok(None)
 }

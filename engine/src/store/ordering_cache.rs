@@ -71,15 +71,17 @@ pub struct OrderingCacheUsage {
     pub misses: u64,
 }
 
-/// Returns the size and the counters of the store's ordering cache.
-pub fn ordering_cache_usage(store: &Store) -> OrderingCacheUsage {
-    store.shared.db.ordering_cache().usage()
-}
+impl Store {
+    /// Returns the size and the counters of the store's ordering cache.
+    pub fn ordering_cache_usage(&self) -> OrderingCacheUsage {
+        self.shared.db.ordering_cache().usage()
+    }
 
-/// Limits the store's ordering cache, which is off until the first call. Call this periodically,
-/// because it also frees the memory of a cache that does not pay, which can take seconds.
-pub fn limit_ordering_cache(store: &Store, bytes: u64) {
-    store.shared.db.ordering_cache().limit(bytes);
+    /// Limits the store's ordering cache, which is off until the first call. Call this periodically,
+    /// because it also frees the memory of a cache that does not pay, which can take seconds.
+    pub fn limit_ordering_cache(&self, bytes: u64) {
+        self.shared.db.ordering_cache().limit(bytes);
+    }
 }
 
 /// Returns whether a cache is worth its memory, given the hits in one window of updates.
@@ -329,7 +331,7 @@ impl OrderingCache {
         drop(old);
     }
 
-    /// See [`limit_ordering_cache`].
+    /// See [`Store::limit_ordering_cache`].
     fn limit(&self, bytes: u64) {
         let has_others =
             || (0..PARTITIONS).any(|at| at != SAMPLE && !self.lock(at).entries.is_empty());

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, TryLockError};
 
 use platbook_protocol::coordination::Coordination;
+use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::late::Received;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::register::Register;
@@ -298,6 +299,11 @@ impl ShardStore {
     /// Returns the times that decide what has expired.
     pub fn horizons(&self) -> Horizons {
         self.inner.shown_state().horizons()
+    }
+
+    /// Returns the times of a shard, or `None` below format level 8.
+    pub fn times(&self) -> Option<ShardTimes> {
+        self.inner.shown_state().times
     }
 
     /// Returns the last flushed position, from which recovery would replay. The log must retain

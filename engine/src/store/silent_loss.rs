@@ -10,63 +10,69 @@ use super::node::Store;
 use super::value::state::State;
 use crate::error::StoreError;
 
-/// Durably deletes the rows of a ZIP outside the log, as a stray range deletion would. Every
-/// checksum stays valid.
-///
-/// # Errors
-///
-/// Fails if the database cannot be written.
-pub fn lose_zip_for_test(store: &Store, zip: Zip, with_totals: bool) -> Result<(), StoreError> {
-    let mut batch = Batch::default();
-    for range in [key::zip_range(zip), key::zip_metadata_range(zip)] {
-        batch.delete_range(&range.lower, &range.upper);
+impl Store {
+    /// Durably deletes the rows of a ZIP outside the log, as a stray range deletion would. Every
+    /// checksum stays valid.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database cannot be written.
+    pub fn lose_zip_for_test(&self, zip: Zip, with_totals: bool) -> Result<(), StoreError> {
+        let mut batch = Batch::default();
+        for range in [key::zip_range(zip), key::zip_metadata_range(zip)] {
+            batch.delete_range(&range.lower, &range.upper);
+        }
+        if with_totals {
+            batch.delete(&Key::Zip(zip).encode());
+        }
+        self.shared.db.write(batch)?;
+        self.flush()
     }
-    if with_totals {
-        batch.delete(&Key::Zip(zip).encode());
+
+    /// Durably deletes registers outside the log.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database cannot be written.
+    pub fn lose_registers_for_test(&self, ids: &[String]) -> Result<(), StoreError> {
+        let mut batch = Batch::default();
+        for id in ids {
+            batch.delete(&Key::Register(id).encode());
+        }
+        self.shared.db.write(batch)?;
+        self.flush()
     }
-    store.shared.db.write(batch)?;
-    store.flush()
 }
 
-/// Durably deletes registers outside the log.
-///
-/// # Errors
-///
-/// Fails if the database cannot be written.
-pub fn lose_registers_for_test(store: &Store, ids: &[String]) -> Result<(), StoreError> {
-    let mut batch = Batch::default();
-    for id in ids {
-        batch.delete(&Key::Register(id).encode());
+impl ShardStore {
+    /// Stores another command sum, which makes different contents look like the result of damage.
+    /// The running `store` keeps its own.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database cannot be written.
+    pub fn store_command_sum_for_test(&self, sum: CommandSum) -> Result<(), StoreError> {
+        let state = State { command_sum: Some(sum), ..store.inner.shown_state() };
+        let mut batch = Batch::default();
+        batch.put(&Key::State(self.id()).encode(), &state.encode());
+        self.inner.db().write(batch)
     }
-    store.shared.db.write(batch)?;
-    store.flush()
 }
 
-/// Stores another command sum, which makes different contents look like the result of damage.
-/// The running `store` keeps its own.
-///
-/// # Errors
-///
-/// Fails if the database cannot be written.
-pub fn store_command_sum_for_test(store: &ShardStore, sum: CommandSum) -> Result<(), StoreError> {
-    let state = State { command_sum: Some(sum), ..store.inner.shown_state() };
-    let mut batch = Batch::default();
-    batch.put(&Key::State(store.id()).encode(), &state.encode());
-    store.inner.db().write(batch)
-}
-
-/// Counts the stored rows of a ZIP, whichever shard owns them, without consulting any totals.
-///
-/// # Errors
-///
-/// Fails if the database cannot be read.
-pub fn count_rows_for_test(store: &Store, zip: Zip) -> Result<usize, StoreError> {
-    let range = key::zip_range(zip);
-    let mut cursor = store.shared.db.cursor(&range.lower, &range.upper, Access::Bulk)?;
-    let mut count = 0;
-    while cursor.entry().is_some() {
-        count += 1;
-        cursor.advance()?;
+impl Store {
+    /// Counts the stored rows of a ZIP, whichever shard owns them, without consulting any totals.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database cannot be read.
+    pub fn count_rows_for_test(&self, zip: Zip) -> Result<usize, StoreError> {
+        let range = key::zip_range(zip);
+        let mut cursor = self.shared.db.cursor(&range.lower, &range.upper, Access::Bulk)?;
+        let mut count = 0;
+        while cursor.entry().is_some() {
+            count += 1;
+            cursor.advance()?;
+        }
+        Ok(count)
     }
-    Ok(count)
 }

@@ -27,34 +27,41 @@ pub struct SlotUsage {
     pub live_bytes: u64,
 }
 
-/// Returns the usage of those of `slots` that have ever had a listing, in order. Reads no rows.
-pub fn slot_usage(store: &ShardStore, slots: SlotRange) -> Result<Vec<SlotUsage>, StoreError> {
-    let mut totals: Vec<(Slot, u64, u64)> = Vec::new();
-    visit(&store.inner.db().snapshot(), SlotList::Zips, slots, |slot, value| {
-        let zip = ZipTotals::decode(value)?;
-        match totals.last_mut().filter(|(last, ..)| *last == slot) {
-            Some((_, count, bytes)) => (*count, *bytes) = (*count + zip.count, *bytes + zip.bytes),
-            None => totals.push((slot, zip.count, zip.bytes)),
-        }
-        Ok(())
-    })?;
-    let db = store.inner.db();
-    let usage = totals.into_iter().map(|(slot, count, frame_bytes)| {
-        // The metadata is a copy of everything in the rows except the frames, markers included.
-        let heads = db.file_bytes(&[SlotList::RowMetadata.range(slot)]).max(count * ROW_HEAD_BYTES);
-        let stored_bytes = db.file_bytes(&[SlotList::Rows.range(slot)]);
-        SlotUsage { slot, stored_bytes, live_bytes: frame_bytes + heads }
-    });
-    Ok(usage.collect())
+impl ShardStore {
+    /// Returns the usage of those of `slots` that have ever had a listing, in order. Reads no rows.
+    pub fn slot_usage(&self, slots: SlotRange) -> Result<Vec<SlotUsage>, StoreError> {
+        let mut totals: Vec<(Slot, u64, u64)> = Vec::new();
+        visit(&self.inner.db().snapshot(), SlotList::Zips, slots, |slot, value| {
+            let zip = ZipTotals::decode(value)?;
+            match totals.last_mut().filter(|(last, ..)| *last == slot) {
+                Some((_, count, bytes)) => {
+                    (*count, *bytes) = (*count + zip.count, *bytes + zip.bytes)
+                }
+                None => totals.push((slot, zip.count, zip.bytes)),
+            }
+            Ok(())
+        })?;
+        let db = self.inner.db();
+        let usage = totals.into_iter().map(|(slot, count, frame_bytes)| {
+            // The metadata is a copy of everything in the rows except the frames, markers included.
+            let heads =
+                db.file_bytes(&[SlotList::RowMetadata.range(slot)]).max(count * ROW_HEAD_BYTES);
+            let stored_bytes = db.file_bytes(&[SlotList::Rows.range(slot)]);
+            SlotUsage { slot, stored_bytes, live_bytes: frame_bytes + heads }
+        });
+        Ok(usage.collect())
+    }
 }
 
-/// Compacts the tables that hold keys of `slots`, even while compactions are paused. Blocks until
-/// it has finished or the store is closed. Universal compaction rewrites all tables instead.
-pub fn compact_slots(store: &Store, slots: SlotRange) {
-    store.shared.db.compact_range(&key::slots_range(slots));
-}
+impl Store {
+    /// Compacts the tables that hold keys of `slots`, even while compactions are paused. Blocks until
+    /// it has finished or the store is closed. Universal compaction rewrites all tables instead.
+    pub fn compact_slots(&self, slots: SlotRange) {
+        self.shared.db.compact_range(&key::slots_range(slots));
+    }
 
-/// Like [`compact_slots`], for all tables.
-pub fn compact_all(store: &Store) {
-    store.shared.db.compact_range(&key::everything());
+    /// Like [`Store::compact_slots`], for all tables.
+    pub fn compact_all(&self) {
+        self.shared.db.compact_range(&key::everything());
+    }
 }

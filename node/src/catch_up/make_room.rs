@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_engine::store::usage::compact_slots;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, Shard, ShardMap};
 use platbook_protocol::replication::{NodeProgress, ReplicaState, Voting, assess_replicas};
@@ -115,7 +114,7 @@ async fn compact(node: &Node, group: &RaftGroup) -> Result<(), String> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let before = group.store().file_bytes();
-    node.write(move || compact_slots(&store, slots)).await.map_err(|lost| lost.to_string())?;
+    node.write(move || store.compact_slots(slots)).await.map_err(|lost| lost.to_string())?;
     let freed_bytes = before.saturating_sub(group.store().file_bytes());
     info!(shard = %group.shard(), freed_bytes, "compacted the range of a deleted copy");
     if freed_bytes == 0 { Err("a compaction did not remove it".into()) } else { Ok(()) }

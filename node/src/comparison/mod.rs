@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_engine::store::capture::Capture;
+use platbook_engine::store::Capture;
 use platbook_protocol::ShardId;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use platbook_engine::error::StoreError;
-use platbook_engine::store::capture::Capture;
+use platbook_engine::store::Capture;
 use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ReplicaId, ShardId};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platbook_engine::error::StoreError;
-use platbook_engine::store::contents::condemned::Condemned;
+use platbook_engine::store::Condemned;
 use platbook_protocol::history::calls::DeclareRewind;
 use platbook_protocol::map::{Replica, ShardMap};
 use platbook_protocol::{ReplicaId, ShardId};

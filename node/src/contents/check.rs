@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures_util::future::join_all;
-use platbook_engine::store::contents::check::Check;
-use platbook_engine::store::contents::doubt::doubt_of;
+use platbook_engine::store::Check;
 use platbook_protocol::map::Replica;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;
@@ -79,7 +78,7 @@ pub(crate) fn answer(node: &Node, request: &CheckContents) -> Option<Soundness> 
     let is_condemned = state(node).condemned.contains_key(&replica);
     if is_condemned {
         Some(Soundness::Condemned)
-    } else if doubt_of(shard.store()).reason().is_some() {
+    } else if shard.store().doubt().reason().is_some() {
         Some(Soundness::Doubted)
     } else if shard.store().applied().position.is_none() {
         Some(Soundness::Empty)
@@ -119,7 +118,7 @@ pub(super) async fn run(node: Arc<Node>) {
 
 async fn judge(node: &Node, shard: &Shard) {
     let (id, replica) = (shard.id(), shard.group().replica());
-    let doubt = doubt_of(shard.store());
+    let doubt = shard.store().doubt();
     let is_open = |state: &super::State| {
         !state.condemned.contains_key(&replica) && !state.unreadable.contains(&replica)
     };

@@ -23,8 +23,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_engine::store::contents::check::is_counted;
-use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -138,7 +136,7 @@ pub(crate) fn declines_leadership(node: &Node) -> bool {
 
 /// Returns a shard whose replica does not serve because it is in doubt.
 pub(crate) fn withheld(node: &Node) -> Option<ShardId> {
-    node.shards().all().iter().find(|shard| doubt_of(shard.store()).withholds()).map(Shard::id)
+    node.shards().all().iter().find(|shard| shard.store().doubt().withholds()).map(Shard::id)
 }
 
 async fn give_up_leading(node: Arc<Node>) {
@@ -160,7 +158,7 @@ pub(crate) fn problems(node: &Node) -> Vec<String> {
     let mut problems = Vec::new();
     for shard in &shards {
         let (id, replica) = (shard.id(), shard.group().replica());
-        if let Some(reason) = doubt_of(shard.store()).reason() {
+        if let Some(reason) = shard.store().doubt().reason() {
             let step = state.condemned.get(&replica).map_or("it is being checked", String::as_str);
             problems
                 .push(format!("node {own} has damaged contents in shard {id} ({reason}): {step}"));
@@ -188,12 +186,12 @@ pub(crate) fn put_metrics(node: &Node, put: &mut impl FnMut(&str, &str, f64)) {
     put(
         "platbook_node_replicas_uncounted",
         "Replicas whose ledger does not cover all their keys yet.",
-        count(|shard| !is_counted(shard.store())),
+        count(|shard| !shard.store().is_counted()),
     );
     put(
         "platbook_node_replicas_in_doubt",
         "Replicas that contradict their ledger, and are neither cleared nor replaced yet.",
-        count(|shard| doubt_of(shard.store()).reason().is_some()),
+        count(|shard| shard.store().doubt().reason().is_some()),
     );
     let state = state(node);
     put(

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_protocol::NodeId;
 use platbook_protocol::map::Replica;
 use tokio::time::Instant;
@@ -27,7 +26,7 @@ pub(crate) async fn watch(node: Arc<Node>, shard: Shard) {
 }
 
 async fn follow_doubts(node: &Node, shard: &Shard) {
-    let doubt = doubt_of(shard.store());
+    let doubt = shard.store().doubt();
     loop {
         doubt.raised().await;
         let since = Instant::now();
@@ -52,7 +51,7 @@ async fn take_step(node: &Node, shard: &Shard, since: Instant) {
     others.retain(|other| other.node != node.config().node());
     let answers = ask_all(node, id, &others, since).await;
     let decision = decide(&answers);
-    doubt_of(shard.store()).tolerate(decision == Decision::Tolerate);
+    shard.store().doubt().tolerate(decision == Decision::Tolerate);
     if let Some(heir) = shard.group().best_successor(&heirs(&others, &answers)) {
         // A failed transfer is repeated in the next step.
         let _ = shard.group().hand_over(heir).await;

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::store::MayWait;
-use platbook_engine::store::agreement::{DueComparison, due_comparison};
+use platbook_engine::store::{DueComparison, MayWait};
 use platbook_protocol::agreement::calls::ComparisonCursor;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
@@ -61,7 +60,7 @@ fn data_shards(map: &ShardMap) -> Vec<ShardId> {
 /// Returns whether a replica has a comparison to finish. This never waits for the disk.
 pub(super) fn is_due(node: &Node, shard: &Shard) -> bool {
     let last_seen = |_| state(node).comparing.contains(&shard.id());
-    due_comparison(shard.store(), MayWait::No).map_or_else(last_seen, |due| due.is_some())
+    shard.store().due_comparison(MayWait::No).map_or_else(last_seen, |due| due.is_some())
 }
 
 /// Runs the comparisons of the shards that this node leads, one at a time, until it is cancelled.
@@ -76,9 +75,9 @@ pub(super) async fn run(node: Arc<Node>) {
             if id == ShardId::SYSTEM || idle_at.get(&id) == Some(&position) {
                 continue;
             }
-            let due = match due_comparison(shard.store(), MayWait::No) {
+            let due = match shard.store().due_comparison(MayWait::No) {
                 Ok(due) => Ok(due),
-                Err(_) => shard.read_store(|store| due_comparison(store, MayWait::Yes)).await,
+                Err(_) => shard.read_store(|store| store.due_comparison(MayWait::Yes)).await,
             };
             let Ok(due) = due else { continue };
             let Some(due) = due else {

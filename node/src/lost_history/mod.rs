@@ -29,8 +29,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use platbook_engine::log::Record;
 use platbook_engine::store::Position;
-use platbook_engine::store::command_sum::applied_commands;
-use platbook_engine::store::eras::eras_of;
 use platbook_protocol::history::calls::{
     AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory,
 };
@@ -86,7 +84,7 @@ pub(crate) async fn describe(shard: &Shard, other: GetAppliedHistory) -> Option<
         let applied = store.applied();
         let Position { term, index } = applied.position.unwrap_or_default();
         let common = applied.seq.min(other.seq);
-        let era = eras_of(&store).ok()?.era_of(common);
+        let era = store.eras().ok()?.era_of(common);
         let at = log.state().last.map_or(0, |(_, last)| last.min(other.index));
         let entry = log.read(at..at + 1, 0).unwrap_or_default().last().map(digest);
         Some(AppliedHistory { term, index, common, era, entry })
@@ -186,7 +184,7 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
             unsummed.want(index);
         }
         // This has its own state, because the entries may be applied only after `end_term` below.
-        match applied_commands(shard.store()) {
+        match shard.store().applied_commands() {
             None => unsummed = sums::Pending::default(),
             Some(own) => {
                 if let Some(due) = unsummed.due(own.index)

@@ -4,7 +4,7 @@
 //! equal entries. The sums need no log, and unlike different contents, different sums cannot follow
 //! from damage.
 
-use platbook_engine::store::command_sum::{AppliedCommands, applied_commands};
+use platbook_engine::store::AppliedCommands;
 use platbook_protocol::ReplicaId;
 use tracing::debug;
 
@@ -55,7 +55,7 @@ pub(super) async fn compare_with(
     let asked = client::call_pooled(view, &address, "/rpc/command-sum", &id, CALL_TIMEOUT);
     let failed = |error: &_| debug!(shard = %id, %voter, %error, "failed to read a command sum");
     let other: Option<AppliedCommands> = asked.await.inspect_err(failed).ok()?;
-    let (own, other) = (applied_commands(shard.store())?, other?);
+    let (own, other) = (shard.store().applied_commands()?, other?);
     Some(if own.contradict(&other) {
         Finding::Different
     } else if own.index.min(other.index) < wanted {

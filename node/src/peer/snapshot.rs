@@ -12,7 +12,6 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use platbook_engine::error::StoreError;
-use platbook_engine::store::usage::slot_usage;
 use platbook_engine::store::{ShardSnapshot, ShardStore};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::blocking::blocking;
@@ -50,7 +49,7 @@ pub(crate) struct Source {
 /// Estimates a snapshot's size on the receiver's disk. The tables alone would include the old
 /// versions of rows, and lack the rows that are still in memory.
 fn estimate_bytes(store: &ShardStore) -> Result<u64, StoreError> {
-    let usage = store.slots().map(|slots| slot_usage(store, slots)).transpose()?;
+    let usage = store.slots().map(|slots| store.slot_usage(slots)).transpose()?;
     let stored: u64 = usage.iter().flatten().map(|slot| slot.stored_bytes).sum();
     let live: u64 = usage.iter().flatten().map(|slot| slot.live_bytes).sum();
     Ok(store.file_bytes().saturating_sub(stored) + live)

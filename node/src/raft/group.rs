@@ -11,7 +11,6 @@ use openraft::raft::ClientWriteResult;
 use openraft::{Raft, RaftMetrics, ServerState, SnapshotPolicy};
 use platbook_engine::error::StoreError;
 use platbook_engine::log::GroupLog;
-use platbook_engine::store::contents::doubt::doubt_of;
 use platbook_engine::store::{Installer, Reply, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_protocol::rpc::{Consistency, RpcError};
@@ -238,7 +237,7 @@ impl RaftGroup {
 
     /// Fails while the replica contradicts its ledger, so that the caller turns to another.
     pub(crate) fn check_trusted(&self) -> Result<(), RpcError> {
-        if doubt_of(&self.store).withholds() {
+        if self.store.doubt().withholds() {
             return Err(self.unavailable("the contents of this replica are in doubt".into()));
         }
         Ok(())

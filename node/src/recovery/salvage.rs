@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use platbook_engine::store::contents::check::is_intact;
 use platbook_engine::store::{
     ForkKind, SalvageReport, ShardSource, ShardStore, Store, StoreConfig,
 };
@@ -130,7 +129,7 @@ fn without_damaged(
     warnings: &mut Vec<String>,
 ) -> Vec<(NodeId, ShardStore)> {
     let (mut kept, damaged): (Vec<_>, Vec<_>) =
-        replicas.into_iter().partition(|(_, replica)| is_intact(replica).unwrap_or(false));
+        replicas.into_iter().partition(|(_, replica)| replica.is_intact().unwrap_or(false));
     let intact = kept.len();
     let progress = |replica: &ShardStore| (replica.applied().seq, replica.latest_dictionary());
     for (node, replica) in damaged {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::store::checkpoints::{checkpoint_names, checkpoint_of};
 use platbook_protocol::checkpoint::{
     CHECKPOINT_BYTES_MAX, ChangeCheckpoint, Checkpoint, ListCheckpoints, ReadCheckpoint,
 };
@@ -38,7 +37,7 @@ pub(super) async fn change(node: &Node, body: Bytes) -> Result<Option<u64>, RpcE
     let name = change.name.clone();
     shard.propose_system(SystemOperation::ChangeCheckpoint(change), timeout).await?;
     // The entry has been applied, so a failure from here on must not claim that it had no effect.
-    match read(&shard, move |shard| checkpoint_of(shard.store(), &name)).await {
+    match read(&shard, move |shard| shard.store().checkpoint(&name)).await {
         Ok(current) => Ok(current.map(|current| current.version)),
         Err(error) => Err(RpcError::Unknown { shard: ShardId::SYSTEM, reason: error.to_string() }),
     }
@@ -49,7 +48,7 @@ pub(super) async fn get(node: &Node, body: Bytes) -> Result<Option<Checkpoint>, 
     let ReadCheckpoint { deadline_ms, name } = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
     shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
-    read(&shard, move |shard| checkpoint_of(shard.store(), &name)).await
+    read(&shard, move |shard| shard.store().checkpoint(&name)).await
 }
 
 /// Handles a [`ListCheckpoints`] request.
@@ -57,5 +56,5 @@ pub(super) async fn list(node: &Node, body: Bytes) -> Result<Vec<String>, RpcErr
     let ListCheckpoints { deadline_ms } = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
     shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
-    read(&shard, |shard| checkpoint_names(shard.store())).await
+    read(&shard, |shard| shard.store().checkpoint_names()).await
 }

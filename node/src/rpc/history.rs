@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::store::command_sum::{AppliedCommands, applied_commands};
-use platbook_engine::store::eras::eras_of;
+use platbook_engine::store::AppliedCommands;
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::command::SystemOperation;
 use platbook_protocol::history::calls::{
@@ -33,7 +32,7 @@ fn unavailable(shard: &Shard, reason: impl ToString) -> RpcError {
 /// Returns the eras of everything that has been read from the replica. The value is small and in
 /// constant use, so it is read without switching threads.
 pub(super) fn eras(shard: &Shard) -> Result<Eras, RpcError> {
-    if_present(shard, eras_of(shard.store()).map_err(|error| unavailable(shard, error))?)
+    if_present(shard, shard.store().eras().map_err(|error| unavailable(shard, error))?)
 }
 
 /// Returns the eras of a state that has been read from the replica.
@@ -130,5 +129,5 @@ pub(super) async fn applied(node: &Node, body: Bytes) -> Result<AppliedHistory, 
 /// Returns what the replica of the requested shard has applied, if it keeps a sum of that.
 pub(super) fn command_sum(node: &Node, body: &[u8]) -> Result<Option<AppliedCommands>, RpcError> {
     let shard = shard_of(node, codec::decode(body).map_err(bad_request)?)?;
-    Ok(applied_commands(shard.store()))
+    Ok(shard.store().applied_commands())
 }

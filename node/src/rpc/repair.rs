@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_engine::store::times::times_of;
 use platbook_protocol::command::Response;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
@@ -36,7 +35,7 @@ pub(super) fn future_times(node: &Node) -> Vec<String> {
     let shards = node.shards().all();
     let led = shards.iter().filter(|shard| shard.group().is_leader());
     led.filter_map(|shard| {
-        let seconds = times_of(shard.store())?.ahead_ms(now?)?.div_ceil(1_000);
+        let seconds = shard.store().times()?.ahead_ms(now?)?.div_ceil(1_000);
         Some(format!(
             "shard {} has send times up to {seconds} s in the future, and refuses the messages \
              that would lose to them; once every clock is right, run \

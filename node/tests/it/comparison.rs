@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use platbook_engine::store::command_sum::applied_commands;
-use platbook_engine::store::eras::eras_of;
-use platbook_engine::store::silent_loss::store_command_sum_for_test;
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
 use platbook_protocol::command::Header;
 use platbook_protocol::level::Level;
@@ -39,8 +36,8 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     let (clock, recreate) = (TimeMs(now_ms()), Recreate::BothClocks);
     let stamp = Stamp { clock, skew_ms: 0, recreate, tombstone_retention_ms: 0 };
     // With another era or sum, the replica would notice that its history is not the shard's.
-    let sum = applied_commands(&state).expect("it has one").sum;
-    let era = eras_of(&state).expect("they are readable").era_of(applied.seq).expect("it has one");
+    let sum = state.applied_commands().expect("it has one").sum;
+    let era = state.eras().expect("they are readable").era_of(applied.seq).expect("it has one");
     let header = Header { level: Level::LEDGERS, stamp, marker_retention_ms: 0, era };
     let command = header.encode_batch(&[ops.bytes()]);
     // The store has no way to write outside the log, so build another history of the same length.
@@ -54,7 +51,7 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     let scratch = tempfile::tempdir().expect("a directory");
     let (_other_store, other) = open(scratch.path().to_path_buf());
     other.apply((0..=last.index).map(entry).collect()).expect("they apply");
-    store_command_sum_for_test(&other, sum).expect("it is writable");
+    other.store_command_sum_for_test(sum).expect("it is writable");
     let mut snapshot = other.snapshot().expect("a snapshot");
     let mut installer = state.install().expect("an installer");
     while let Some(chunk) = snapshot.next_chunk(1 << 20).expect("it can be read") {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use platbook_engine::store::contents::check::lose_slots_for_test;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_node::recovery::{Salvage, Survivors};
 use platbook_protocol::map::ShardMap;
@@ -33,7 +32,7 @@ async fn filled(nodes: u64, scrub_hours: u32) -> (Cluster, ShardMap, Vec<NodeId>
 fn damage(cluster: &Cluster, node: NodeId) {
     let store = Store::open(StoreConfig::at(cluster.path(node).join("db"))).expect("it is stopped");
     let slot = Slot::of_zip(&LOST);
-    lose_slots_for_test(&store, SlotRange { first: slot, last: slot }).expect("it is writable");
+    store.lose_slots_for_test(SlotRange { first: slot, last: slot }).expect("it is writable");
 }
 
 /// Waits until a node reports a problem that ends with `text`.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::harness::{Cluster, TIMEOUT};
-use platbook_engine::store::usage::compact_all;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::rpc::{Consistency, Scan, scan};
 use platbook_protocol::{NodeId, Zip, codec};
@@ -115,7 +114,7 @@ async fn compact(cluster: &Cluster, stopped: NodeId) {
             Err(error) => assert!(poll.tick().await < deadline, "{error:?}"),
         }
     };
-    compact_all(&store);
+    store.compact_all();
     store.close().expect("it closes");
 }
 

@@ -87,29 +87,33 @@ impl Check {
     }
 }
 
-/// Reads a whole replica, and returns whether it agrees with its ledger.
-pub fn is_intact(store: &ShardStore) -> Result<bool, StoreError> {
-    let mut check = Check::new(store.clone());
-    loop {
-        match check.step(u64::MAX) {
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok(true),
-            Err(error) if error.is_contradiction() => return Ok(false),
-            Err(error) => return Err(error),
+impl ShardStore {
+    /// Reads a whole replica, and returns whether it agrees with its ledger.
+    pub fn is_intact(&self) -> Result<bool, StoreError> {
+        let mut check = Check::new(self.clone());
+        loop {
+            match check.step(u64::MAX) {
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(true),
+                Err(error) if error.is_contradiction() => return Ok(false),
+                Err(error) => return Err(error),
+            }
         }
+    }
+
+    /// Returns whether a replica's ledger covers all its keys, as it does soon after an upgrade.
+    pub fn is_counted(&self) -> bool {
+        self.inner.ledger().is_complete()
     }
 }
 
-/// Returns whether a replica's ledger covers all its keys, as it does soon after an upgrade.
-pub fn is_counted(store: &ShardStore) -> bool {
-    store.inner.ledger().is_complete()
-}
-
-/// Deletes the keys of `slots` outside the log, as a fault of the database would.
-pub fn lose_slots_for_test(store: &Store, slots: SlotRange) -> Result<(), StoreError> {
-    let range = key::slots_range(slots);
-    let mut batch = Batch::default();
-    batch.delete_range(&range.lower, &range.upper);
-    store.shared.db.write(batch)?;
-    store.flush()
+impl Store {
+    /// Deletes the keys of `slots` outside the log, as a fault of the database would.
+    pub fn lose_slots_for_test(&self, slots: SlotRange) -> Result<(), StoreError> {
+        let range = key::slots_range(slots);
+        let mut batch = Batch::default();
+        batch.delete_range(&range.lower, &range.upper);
+        self.shared.db.write(batch)?;
+        self.flush()
+    }
 }

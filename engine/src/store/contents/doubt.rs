@@ -24,9 +24,11 @@ struct State {
     is_tolerated: bool,
 }
 
-/// Returns the doubt about a replica.
-pub fn doubt_of(store: &ShardStore) -> &Doubt {
-    &store.inner.doubt
+impl ShardStore {
+    /// Returns the doubt about a replica.
+    pub fn doubt(&self) -> &Doubt {
+        &self.inner.doubt
+    }
 }
 
 impl Doubt {

@@ -7,9 +7,7 @@ use platbook_protocol::row::Row;
 
 use super::*;
 use crate::store::MayWait;
-use crate::store::agreement::{
-    DueComparison, comparison_page, decode, due_comparison, encode, expectation, tenures,
-};
+use crate::store::agreement::{DueComparison, decode, encode};
 
 impl Fixture {
     fn in_era(&mut self, (level, era): (u32, u32), clock: u64, op: Operation<'_>) {
@@ -50,17 +48,17 @@ impl Fixture {
 fn only_a_message_without_a_decision_extends_a_tenure_and_only_from_level_8_on() {
     let mut f = Fixture::deleted();
     f.in_era((7, 1), NOW + 1, admit("a", upsert(ZIP_A, NOW, b"old")));
-    assert_eq!(tenures(&f.shard).unwrap(), []);
+    assert_eq!(f.shard.tenures().unwrap(), []);
     for (era, ms) in [(1, 2), (1, 4), (2, 9)] {
         f.in_era((8, era), NOW + ms, admit("a", upsert(ZIP_A, NOW, b"old")));
     }
-    let found = tenures(&f.shard).unwrap().into_iter();
+    let found = f.shard.tenures().unwrap().into_iter();
     assert!(found.map(|it| (it.first.0 - NOW, it.last.0 - NOW)).eq([(2, 4), (9, 9)]));
     // The period of a clock that was ahead is forgotten once the clock has been corrected.
     for ms in [MINUTE, 20] {
         f.in_era((8, 2), NOW + ms, admit("a", upsert(ZIP_A, NOW, b"old")));
     }
-    assert!(tenures(&f.shard).unwrap().iter().map(|it| it.last.0 - NOW).eq([4, 20]));
+    assert!(f.shard.tenures().unwrap().iter().map(|it| it.last.0 - NOW).eq([4, 20]));
 }
 
 #[test]
@@ -70,11 +68,11 @@ fn a_deleted_listing_loses_its_row_only_if_the_log_has_the_entry_that_wrote_it()
         f.in_era((8, 1), NOW + 5, admit("a", upsert(ZIP_A, NOW, b"old")));
         // A rewind may have lost the entries between two tenures.
         f.in_era((8, 2), NOW + 9, admit("a", upsert(ZIP_A, NOW, b"old")));
-        let before = expectation(&f.shard, "a").unwrap();
+        let before = f.shard.expectation("a").unwrap();
         f.realign(at(NOW), written);
-        assert_eq!(expectation(&f.shard, "a").unwrap(), before, "the register had changed");
+        assert_eq!(f.shard.expectation("a").unwrap(), before, "the register had changed");
         f.realign(at(NOW) + 1, written);
-        let register = expectation(&f.shard, "a").unwrap().register;
+        let register = f.shard.expectation("a").unwrap().register;
         assert_eq!((register.alive, register.old.contains(&ZIP_A)), (!is_erased, is_erased));
         assert_eq!(register.revision.0, at(written) + u64::from(is_erased));
         let reasons = f.shard.suspects(None, 9).unwrap().into_iter().map(|it| it.1);
@@ -91,7 +89,7 @@ fn a_comparison_survives_a_split_and_ignores_the_progress_of_an_earlier_one() {
     f.order(NOW + 3, Repair::BeginComparison);
     assert_eq!(f.shard.applied().horizon.0, at(NOW + 3));
     f.order(NOW + 4, Repair::Compared { begun: TimeMs(NOW + 2), next: None });
-    let due = due_comparison(&f.shard, MayWait::Yes).unwrap();
+    let due = f.shard.due_comparison(MayWait::Yes).unwrap();
     assert_eq!(due.as_ref().map(|due| due.begun.0), Some(NOW + 3));
 
     let (child, replica) = (ShardId(4), ReplicaId(10));
@@ -101,9 +99,9 @@ fn a_comparison_survives_a_split_and_ignores_the_progress_of_an_earlier_one() {
     f.push(EntryBody::Command(Command::Split(split).encode()));
     let child = f.store.shard(child, Some(slots), replica).unwrap();
     f.order(NOW + 5, Repair::Compared { begun: TimeMs(NOW + 3), next: None });
-    assert_eq!(due_comparison(&f.shard, MayWait::Yes).unwrap(), None);
-    assert_eq!(due_comparison(&child, MayWait::Yes).unwrap(), due);
-    assert_eq!(tenures(&child).unwrap(), tenures(&f.shard).unwrap());
+    assert_eq!(f.shard.due_comparison(MayWait::Yes).unwrap(), None);
+    assert_eq!(child.due_comparison(MayWait::Yes).unwrap(), due);
+    assert_eq!(child.tenures().unwrap(), f.shard.tenures().unwrap());
 }
 
 #[test]
@@ -119,7 +117,7 @@ fn pages_of_any_size_visit_every_row_and_live_register_once() {
         let (mut rows, mut expected) = (Vec::new(), Vec::new());
         let mut next = Some(ComparisonCursor::default());
         while let Some(cursor) = next {
-            let page = comparison_page(&f.shard, &cursor, keys_max).unwrap().unwrap();
+            let page = f.shard.comparison_page(&cursor, keys_max).unwrap().unwrap();
             rows.extend(page.rows);
             expected.extend(page.expected);
             next = page.next;

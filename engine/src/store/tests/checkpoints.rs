@@ -3,7 +3,6 @@
 use platbook_protocol::checkpoint::{CHECKPOINTS_MAX, Checkpoint, CheckpointChange};
 
 use super::*;
-use crate::store::checkpoints::{checkpoint_names, checkpoint_of};
 
 impl Fixture {
     /// Applies a change, and returns the version that is current afterwards.
@@ -16,7 +15,7 @@ impl Fixture {
         let next = next.map(|version| Checkpoint { version, value: b"{}".to_vec() });
         let change = CheckpointChange { name: name.into(), expected, next };
         self.push(system_body(SystemOperation::ChangeCheckpoint(change)));
-        checkpoint_of(&self.shard, name).unwrap().map(|stored| stored.version)
+        self.shard.checkpoint(name).unwrap().map(|stored| stored.version)
     }
 }
 
@@ -42,7 +41,7 @@ fn at_the_limit_checkpoints_can_change_but_not_be_added() {
     for number in 0..=CHECKPOINTS_MAX {
         fixture.swap(&number.to_string(), None, Some(1));
     }
-    assert_eq!(checkpoint_names(&fixture.shard).unwrap().len(), CHECKPOINTS_MAX);
+    assert_eq!(fixture.shard.checkpoint_names().unwrap().len(), CHECKPOINTS_MAX);
     assert_eq!(fixture.swap("0", Some(1), Some(2)), Some(2));
     assert_eq!(fixture.swap("0", Some(2), None), None);
     assert_eq!(fixture.swap("new", None, Some(1)), Some(1));

@@ -12,9 +12,8 @@ use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
 use crate::error::StoreError;
-use crate::store::contents::check::{Check, is_counted, is_intact};
+use crate::store::contents::check::Check;
 use crate::store::contents::condemned::Condemned;
-use crate::store::contents::doubt::doubt_of;
 use crate::store::db::{Access, Batch};
 use crate::store::key::{self, Key, KeyRange};
 use crate::store::stream::{Frame, push_entry};
@@ -88,7 +87,7 @@ pub(super) fn assert_sound(shard: &ShardStore) {
     });
     let sum = keys.iter().fold(Tally::default(), |sum, (key, value)| sum + Tally::of(key, value));
     assert_eq!(shard.inner.shown_state().contents.unwrap_or_default(), sum);
-    assert_eq!((is_intact(shard).unwrap(), doubt_of(shard).reason()), (true, None));
+    assert_eq!((shard.is_intact().unwrap(), shard.doubt().reason()), (true, None));
 }
 
 fn drain<T>(mut next: impl FnMut() -> Result<Option<T>, StoreError>) -> Result<(), StoreError> {
@@ -133,7 +132,7 @@ pub(super) fn split_at(f: &mut Fixture, first: Slot) -> ShardStore {
 }
 
 fn finish_counting(shard: &ShardStore) {
-    while !is_counted(shard) {
+    while !shard.is_counted() {
         let index = shard.applied().position.unwrap().index + 1;
         let body = counted(ops_body(NOW, &[Operation::MigrateRows, SWEEP]));
         shard.apply(&[Entry { position: Position { term: 1, index }, body }]).unwrap();
@@ -164,7 +163,7 @@ fn the_ledger_equals_a_recount_through_upgrades_splits_crashes_and_any_batches()
             }
             assert_sound(&f.shard);
             check.step(500).unwrap();
-            partly_counted += usize::from(step > 10 && !is_counted(&f.shard));
+            partly_counted += usize::from(step > 10 && !f.shard.is_counted());
         }
         let (crashed, _) = crash(&f);
         let flushed = crashed.shard.applied().position.unwrap().index as usize;
@@ -213,14 +212,14 @@ fn any_lost_range_is_found_before_a_consumer_has_passed_a_missing_row() {
     let all = stored(&f.shard, &KeyRange { lower, ..key::everything() });
     for lost in [1, 2, 5, 9, all.len()].into_iter().flat_map(|length| all.windows(length)) {
         lost.iter().for_each(|(key, _)| set(&f, key, None));
-        assert!(!is_intact(&f.shard).unwrap(), "{lost:?}");
+        assert!(!f.shard.is_intact().unwrap(), "{lost:?}");
         let mut progress = (Vec::new(), 0);
         assert!(consume(&f, None, &mut progress).unwrap_err().is_contradiction());
         consume(&intact, None, &mut progress).unwrap();
         assert_eq!(progress.1, 12, "{lost:?}");
         lost.iter().for_each(|(key, value)| set(&f, key, Some(value)));
     }
-    assert!(is_intact(&f.shard).unwrap());
+    assert!(f.shard.is_intact().unwrap());
 }
 
 #[test]
@@ -231,7 +230,7 @@ fn a_key_that_returns_to_an_older_value_is_found() {
         let update = admit("id-0", upsert(zip(0), NOW + 1, b"next"));
         f.push(counted(ops_body(NOW, &[update, write("id-0", zip(0), at(NOW + 1), b"next")])));
         set(&f, &key.encode(), old.as_deref());
-        assert!(!is_intact(&f.shard).unwrap(), "{key:?}");
+        assert!(!f.shard.is_intact().unwrap(), "{key:?}");
         assert_eq!(scan_registers(&f).is_err(), matches!(key, Key::Register(_)));
     }
 }
@@ -246,11 +245,11 @@ fn a_short_zip_cannot_be_read_even_after_it_is_written_again() {
         lose(&f, &range);
         f.store.flush().unwrap();
         let error = read_zip(&f, zip(0)).unwrap_err();
-        assert!(error.is_contradiction() && !error.is_damage() && doubt_of(&f.shard).withholds());
+        assert!(error.is_contradiction() && !error.is_damage() && f.shard.doubt().withholds());
         assert!(consume(&f, Some(zip(0)), &mut (Vec::new(), 0)).is_err());
         f = crash(&f).0;
         f.push(counted(listing(99, zip(0))));
-        assert!(read_zip(&f, zip(0)).is_err() && !is_intact(&f.shard).unwrap());
+        assert!(read_zip(&f, zip(0)).is_err() && !f.shard.is_intact().unwrap());
     }
 }
 
@@ -281,7 +280,7 @@ fn a_split_within_a_bucket_does_not_hide_damage() {
         let mut f = filled();
         set(&f, &Key::Register("id-3").encode(), None);
         let child = split_at(&mut f, first);
-        let intact = [&f.shard, &child].map(|shard| is_intact(shard).unwrap());
+        let intact = [&f.shard, &child].map(|shard| shard.is_intact().unwrap());
         assert_eq!(intact, [false; 2], "the bucket cannot tell which half has lost the key");
     }
 }
@@ -313,12 +312,12 @@ fn the_system_shard_is_counted_from_the_map_of_level_7() {
         (SystemOperation::PutMap { expected_epoch: 2, map: map(7, 3) }, true),
     ] {
         f.push(system_body(command));
-        assert_eq!(is_counted(&f.shard), expected);
+        assert_eq!(f.shard.is_counted(), expected);
         assert_sound(&f.shard);
     }
     install(&Fixture::of(ShardId::SYSTEM, None), &stream(&f, 100)).unwrap();
     set(&f, &Key::Dictionary(ShardId::SYSTEM, 1).encode(), None);
-    assert!(!is_intact(&f.shard).unwrap());
+    assert!(!f.shard.is_intact().unwrap());
 }
 
 #[test]
@@ -339,7 +338,7 @@ fn a_condemned_replica_stays_in_doubt_and_its_copy_outlives_it() {
     let f = filled();
     let record = Condemned::of(&f.store, SHARD, REPLICA);
     record.mark_damaged().unwrap();
-    assert!(record.is_undeclared().unwrap() && doubt_of(&crash(&f).0.shard).withholds());
+    assert!(record.is_undeclared().unwrap() && crash(&f).0.shard.doubt().withholds());
     record.mark_declared().unwrap();
     record.mark_damaged().unwrap();
     assert!(!record.is_undeclared().unwrap());

@@ -8,7 +8,6 @@ use platbook_protocol::repair::Repair;
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::store::times::times_of;
 
 const WRONG: u64 = NOW + 2 * MINUTE;
 const CORRECTED: u64 = NOW + 10_000;
@@ -47,7 +46,7 @@ fn repair(shard: &ShardStore, clock: u64, repairs: &[Repair]) {
 }
 
 fn ahead_ms(shard: &ShardStore, now: u64) -> Option<u64> {
-    times_of(shard)?.ahead_ms(TimeMs(now))
+    shard.times()?.ahead_ms(TimeMs(now))
 }
 
 fn suspicion(shard: &ShardStore) -> Option<SuspectReason> {

@@ -8,7 +8,7 @@ use super::model::random_entries;
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::store::headcount::{Headcount, headcount};
+use crate::store::headcount::Headcount;
 
 fn scanned(shard: &ShardStore) -> Headcount {
     let slots = shard.slots().unwrap();
@@ -17,7 +17,7 @@ fn scanned(shard: &ShardStore) -> Headcount {
 }
 
 fn finished(shard: &ShardStore) -> Headcount {
-    std::iter::repeat_with(|| headcount(shard).unwrap()).flatten().next().unwrap()
+    std::iter::repeat_with(|| shard.headcount().unwrap()).flatten().next().unwrap()
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_count_is_exact_although_entries_are_applied_between_the_steps_of_its_scan()
                 let child = split_at(&mut f, Slot(rng.random_range(0x4000..0xc000)));
                 assert_eq!(finished(&child), scanned(&child), "seed {seed}");
             }
-            let count = (0..3).find_map(|_| headcount(&f.shard).unwrap());
+            let count = (0..3).find_map(|_| f.shard.headcount().unwrap());
             assert!(count.is_some() || step >= 40, "a new shard needs no scan");
             if let Some(count) = count {
                 assert_eq!(count, scanned(&f.shard), "seed {seed}, step {step}");

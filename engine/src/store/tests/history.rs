@@ -7,9 +7,6 @@ use platbook_protocol::{NodeId, Seq};
 
 use super::contents::counted;
 use super::*;
-use crate::store::checkpoints::checkpoint_names;
-use crate::store::command_sum::applied_commands;
-use crate::store::eras::eras_of;
 
 fn in_era(era: u32, op: Operation<'_>) -> EntryBody {
     let mut list = OpList::default();
@@ -25,7 +22,7 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
     for (era, id) in [(7, "b"), (7, "c"), (8, "d")] {
         fixture.push(in_era(era, write(id, ZIP_A, at(NOW), b"1")));
     }
-    let eras = eras_of(&fixture.shard).unwrap();
+    let eras = fixture.shard.eras().unwrap();
     assert_eq!(eras.starts(), [(Seq(0), Era(0)), (Seq(2), Era(7)), (Seq(4), Era(8))]);
 
     let (child, replica) = (ShardId(4), ReplicaId(10));
@@ -34,24 +31,24 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
     let split = Split { child, slots, replicas, membership: Vec::new() };
     fixture.push(EntryBody::Command(Command::Split(split).encode()));
     let child = fixture.store.shard(child, Some(slots), replica).unwrap();
-    assert_eq!(eras_of(&child).unwrap(), eras);
+    assert_eq!(child.eras().unwrap(), eras);
 }
 
 #[test]
 fn the_command_sum_begins_with_the_ledger_and_does_not_depend_on_batches() {
     let mut fixture = Fixture::new();
     fixture.push(in_era(7, write("a", ZIP_A, at(NOW), b"1")));
-    assert_eq!(applied_commands(&fixture.shard), None);
+    assert_eq!(fixture.shard.applied_commands(), None);
     fixture.push(counted(in_era(7, write("b", ZIP_A, at(NOW), b"1"))));
-    let first = applied_commands(&fixture.shard).unwrap();
+    let first = fixture.shard.applied_commands().unwrap();
     // A new leader may briefly use an earlier level.
     fixture.push(in_era(8, Operation::Sweep { collect_max: 1 }));
-    let last = applied_commands(&fixture.shard).unwrap();
+    let last = fixture.shard.applied_commands().unwrap();
     assert!(last.sum != first.sum && !last.contradict(&first));
 
     let other = Fixture::new();
     other.shard.apply(&fixture.log).unwrap();
-    assert_eq!(applied_commands(&other.shard), Some(last));
+    assert_eq!(other.shard.applied_commands(), Some(last));
 }
 
 #[test]
@@ -70,6 +67,6 @@ fn only_the_first_declaration_of_a_rewind_deletes_the_groups_and_checkpoints() {
         fixture.push(declared.clone());
         assert_eq!(fixture.shard.map().unwrap().unwrap().incarnation, 3);
         assert_eq!(fixture.shard.groups().unwrap().len(), groups_left);
-        assert_eq!(checkpoint_names(&fixture.shard).unwrap().len(), groups_left);
+        assert_eq!(fixture.shard.checkpoint_names().unwrap().len(), groups_left);
     }
 }

@@ -42,7 +42,6 @@ use platbook_protocol::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, T
 use tempfile::TempDir;
 
 use super::{Entry, EntryBody, Position, Reply, ShardStore, Store, StoreConfig};
-use crate::store::ordering_cache::limit_ordering_cache;
 
 const SHARD: ShardId = ShardId(3);
 const REPLICA: ReplicaId = ReplicaId(9);
@@ -121,7 +120,7 @@ impl Fixture {
     }
 
     fn with_cache(self, bytes: u64) -> Fixture {
-        limit_ordering_cache(&self.store, bytes);
+        self.store.limit_ordering_cache(bytes);
         self
     }
 

@@ -8,10 +8,9 @@ use super::model::random_entries;
 use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
-use crate::store::contents::check::{is_intact, lose_slots_for_test};
 use crate::store::db::Batch;
 use crate::store::key::{self, Key};
-use crate::store::ordering_cache::{Cause, OrderingWrites, ordering_cache_usage};
+use crate::store::ordering_cache::{Cause, OrderingWrites};
 
 /// Asserts that the cache has nothing but the values that RocksDB has.
 fn assert_coherent(f: &Fixture) {
@@ -21,7 +20,7 @@ fn assert_coherent(f: &Fixture) {
         let found = cache.get(&key, |found| assert_eq!(found, value));
         cached += u64::from(found.is_some());
     }
-    assert_eq!(ordering_cache_usage(&f.store).keys, cached, "a deleted key is still cached");
+    assert_eq!(f.store.ordering_cache_usage().keys, cached, "a deleted key is still cached");
 }
 
 #[test]
@@ -50,7 +49,7 @@ fn every_cache_size_gives_the_same_answers_through_snapshots_splits_losses_and_r
                 } else if step == split {
                     split_at(f, Slot(0xc000)).destroy().unwrap();
                 } else if step == 99 {
-                    *hits += ordering_cache_usage(&f.store).hits;
+                    *hits += f.store.ordering_cache_usage().hits;
                 }
                 assert_coherent(f);
             }
@@ -59,7 +58,7 @@ fn every_cache_size_gives_the_same_answers_through_snapshots_splits_losses_and_r
         }
         let [none, tiny, large] = all.each_ref().map(Fixture::hash);
         assert_eq!([tiny, large], [none; 2], "seed {seed}");
-        lose_slots_for_test(&all[2].store, ALL).unwrap();
+        all[2].store.lose_slots_for_test(ALL).unwrap();
         assert_coherent(&all[2]);
     }
     assert!(hits[0] == 0 && hits[1] > 100 && hits[2] > hits[1], "{hits:?}");
@@ -72,12 +71,12 @@ fn a_check_for_damage_is_not_satisfied_by_the_cache() {
     let (db, key) = (f.shard.inner.db(), Key::Register("a").encode());
     let value = db.get(&key, <[u8]>::to_vec).unwrap().unwrap();
     // A real loss passes the cache by, so the cached value is put back.
-    lose_slots_for_test(&f.store, ALL).unwrap();
+    f.store.lose_slots_for_test(ALL).unwrap();
     let mut writes = OrderingWrites::default();
     writes.note(&key, Some((&value, Cause::Other)));
     db.ordering_cache().write_through(&writes, || Ok(())).unwrap();
     assert!(f.shard.register("a").unwrap().is_some());
-    assert!(!is_intact(&f.shard).unwrap());
+    assert!(!f.shard.is_intact().unwrap());
     let mut snapshot = f.shard.snapshot().unwrap();
     let failed = std::iter::from_fn(|| snapshot.next_chunk(100).transpose()).find_map(Result::err);
     assert!(failed.is_some_and(|error| error.is_contradiction()));
@@ -91,7 +90,7 @@ fn trimming_a_shards_own_records_keeps_the_cache() {
     let range = key::effects_range(SHARD, 0, 1);
     batch.delete_range(&range.lower, &range.upper);
     f.shard.inner.db().write(batch).unwrap();
-    assert_eq!(ordering_cache_usage(&f.store).keys, 1);
+    assert_eq!(f.store.ordering_cache_usage().keys, 1);
 }
 
 #[test]

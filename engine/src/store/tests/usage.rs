@@ -1,7 +1,6 @@
 //! The space of deleted listings is found without reading rows, and can be freed.
 
 use super::*;
-use crate::store::usage::{compact_slots, slot_usage};
 
 #[test]
 fn deleted_rows_count_as_garbage_until_their_slots_are_compacted() {
@@ -12,7 +11,7 @@ fn deleted_rows_count_as_garbage_until_their_slots_are_compacted() {
     }
     f.store.flush().unwrap();
     let garbage = |f: &Fixture, zip| {
-        let usage = slot_usage(&f.shard, ALL).unwrap();
+        let usage = f.shard.slot_usage(ALL).unwrap();
         let usage = usage.iter().find(|usage| usage.slot == Slot::of_zip(&zip)).unwrap();
         usage.stored_bytes.saturating_sub(usage.live_bytes)
     };
@@ -23,7 +22,7 @@ fn deleted_rows_count_as_garbage_until_their_slots_are_compacted() {
     assert!(garbage(&f, ZIP_A) > 1_400_000, "the deletes need not be flushed");
     assert!(garbage(&f, ZIP_B) < 100_000);
     let (before, slot) = (f.hash(), Slot::of_zip(&ZIP_A));
-    compact_slots(&f.store, SlotRange { first: slot, last: slot });
+    f.store.compact_slots(SlotRange { first: slot, last: slot });
     assert!(garbage(&f, ZIP_A) < 100_000);
     assert!(f.shard.file_bytes() < 2_000_000);
     assert_eq!(f.hash(), before);

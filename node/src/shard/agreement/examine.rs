@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use platbook_engine::error::StoreError;
-use platbook_engine::store::agreement::{Expectation, expectation, tenures, unsettled_register};
-use platbook_engine::store::contents::doubt::doubt_of;
+use platbook_engine::store::Expectation;
 use platbook_protocol::agreement::Tenure;
 use platbook_protocol::agreement::calls::{Difference, Doubted, Realignment, Remedy};
 use platbook_protocol::agreement::realign::Evidence;
@@ -138,7 +137,7 @@ impl Shard {
             shard_floor: Revision(0),
             register_horizon: TimeMs(0),
         };
-        let is_intact = doubt_of(self.store()).reason().is_none();
+        let is_intact = self.store().doubt().reason().is_none();
         let mut findings = Vec::new();
         for (at, (id, case)) in cases.iter().enumerate() {
             let found = zips[at].iter().zip(&mut rows).filter_map(|(zip, row)| Some((*zip, row?)));
@@ -171,11 +170,11 @@ impl Shard {
         self.barrier(Consistency::Linearizable, deadline).await?;
         let ids: Vec<String> = cases.keys().cloned().collect();
         let read = self.read_store(move |store| {
-            let expected = ids.iter().map(|id| expectation(store, id));
+            let expected = ids.iter().map(|id| store.expectation(id));
             let expected = expected.collect::<Result<_, StoreError>>()?;
             let (oldest, _) = store.unconfirmed(u64::MAX, 1)?.unwrap_or_default();
             let unconfirmed = oldest.iter().map(|one| one.revision).min();
-            Ok(Registers { expected, tenures: tenures(store)?, unconfirmed })
+            Ok(Registers { expected, tenures: store.tenures()?, unconfirmed })
         });
         let registers = read.await?;
         let slots = self.store().slots();
@@ -222,7 +221,7 @@ impl Shard {
                 while bytes < BATCH_BYTES_MAX / 2
                     && let Some(id) = ids.pop()
                 {
-                    let Some((received, one)) = unsettled_register(store, &id)? else { continue };
+                    let Some((received, one)) = store.unsettled_register(&id)? else { continue };
                     bytes += one.held.as_ref().map_or(0, |it| it.summary.len() + it.frame.len());
                     page.push((received, one));
                 }

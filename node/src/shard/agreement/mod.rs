@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use platbook_engine::error::StoreError;
-use platbook_engine::store::ShardStore;
-use platbook_engine::store::agreement::{ComparisonPage, comparison_page};
+use platbook_engine::store::{ComparisonPage, ShardStore};
 use platbook_protocol::agreement::calls::{ComparedRows, ComparisonCursor, DOUBTS_MAX, Doubted};
 use platbook_protocol::agreement::is_stray;
 use platbook_protocol::row::Row;
@@ -34,7 +33,7 @@ impl Shard {
         deadline: Instant,
     ) -> Result<ComparedRows, RpcError> {
         self.barrier(Consistency::Linearizable, deadline).await?;
-        let page = self.read_store(move |store| comparison_page(store, &cursor, PAGE_KEYS)).await?;
+        let page = self.read_store(move |store| store.comparison_page(&cursor, PAGE_KEYS)).await?;
         let ComparisonPage { rows, expected, next } =
             page.ok_or(RpcError::Split { shard: self.id() })?;
         let live = rows.iter().filter(|(_, _, row)| row.is_live()).count() as u64;

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use platbook_engine::store::times::times_of;
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
 use platbook_protocol::command::Outcome;
 use platbook_protocol::correction::{Lowering, is_correction};
@@ -96,7 +95,7 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
         shard.repair(vec![Repair::BeginTimeCheck], Instant::now() + STEP_TIMEOUT).await?;
     }
     // After that entry, the shard has seen the fall.
-    let was_ahead = times_of(shard.store()).is_some_and(|times| times.was_ahead());
+    let was_ahead = shard.store().times().is_some_and(|times| times.was_ahead());
     loop {
         let store = shard.store().clone();
         let page = blocking(move || store.ordering_page(&cursor, PAGE_BYTES)).await;

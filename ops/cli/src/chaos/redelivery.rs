@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::redelivery::{Nodes, Redeliveries};
-use platbook_engine::store::silent_loss::lose_registers_for_test;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::NodeId;
 
@@ -28,7 +27,7 @@ impl Nodes for Processes<'_> {
         let at = node.0 as usize - 1;
         self.cluster.nodes[at].terminate(STOP_TIMEOUT).await.map_err(|error| error.to_string())?;
         let path = self.dir.join(self.cluster.nodes[at].name()).join("db");
-        let lose = |store: Store| lose_registers_for_test(&store, ids).and_then(|()| store.close());
+        let lose = |store: Store| store.lose_registers_for_test(ids).and_then(|()| store.close());
         Store::open(StoreConfig::at(path)).and_then(lose).map_err(|error| error.to_string())?;
         self.cluster.start_node(at).map_err(|error| error.to_string())
     }
