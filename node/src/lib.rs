@@ -67,5 +67,5 @@ pub use error::NodeError;
 pub use observer::RaftObserver;
 pub use platbook_engine::store::Compaction;
 pub use retention::default_log_bytes;
-pub use run::{run, run_in, run_tuned, run_with_compaction};
+pub use run::run;
 pub use tuning::Tuning;

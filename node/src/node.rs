@@ -204,10 +204,11 @@ impl Node {
             node: self.config.id,
             open_files_max: platbook_server::table_files(),
             simulated_flushes: self.simulated.as_ref().map(|simulated| simulated.flush_every),
+            compaction: self.tuning.compaction,
+            starts_paused: budget.starts_paused,
             ..StoreConfig::at(self.data.db())
         };
-        let store =
-            Store::open_with_compaction(config, self.tuning.compaction, budget.starts_paused)?;
+        let store = Store::open(config)?;
         store.limit_ordering_cache(self.memory.ordering_cache_bytes);
         Ok(Disk { identity, log, store, budget })
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use platbook_engine::store::Compaction;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -17,31 +16,7 @@ use crate::tuning::Tuning;
 use crate::{fencing, health, replicas, scrub, server, stopping, system};
 
 /// Runs a node until `stop`, then drains it.
-pub async fn run(config: NodeConfig, stop: CancellationToken) -> Result<(), NodeError> {
-    run_in(Environment::default(), config, stop).await
-}
-
-/// Runs a node in a caller-supplied environment.
-pub fn run_in(
-    environment: Environment,
-    config: NodeConfig,
-    stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), NodeError>> {
-    run_with_compaction(environment, config, Compaction::Leveled, stop)
-}
-
-/// Like [`run_in`], with the given compaction strategy.
-pub fn run_with_compaction(
-    environment: Environment,
-    config: NodeConfig,
-    compaction: Compaction,
-    stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), NodeError>> {
-    run_tuned(environment, config, Tuning { compaction, ..Tuning::default() }, stop)
-}
-
-/// Like [`run_in`], with the given tuning.
-pub fn run_tuned(
+pub fn run(
     environment: Environment,
     config: NodeConfig,
     tuning: Tuning,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use platbook_engine::store::Compaction;
 
-/// Settings for [`run_tuned`](crate::run_tuned). Start from the default and change single fields.
+/// Settings for [`run`](crate::run()). Start from the default and change single fields.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Tuning {

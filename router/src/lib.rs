@@ -37,11 +37,3 @@ pub use config::Config;
 pub use error::RouterError;
 pub use nodes::LocalNode;
 pub use server::Server;
-
-use tokio_util::sync::CancellationToken;
-
-/// Runs a router until `shutdown`, and drains it.
-pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), RouterError> {
-    Server::bind(config, platbook_server::Clock::system()).await?.serve(shutdown).await;
-    Ok(())
-}

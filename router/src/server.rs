@@ -31,25 +31,13 @@ pub struct Server {
 
 impl Server {
     /// Validates `config` and binds the listen address. The nodes do not need to be running yet.
-    pub async fn bind(config: Config, clock: Clock) -> Result<Server, RouterError> {
-        Server::bind_beside(None, config, clock).await
-    }
-
-    /// Like `bind`, but calls `local_node`, a node in the same process, directly.
-    pub async fn bind_beside(
-        local_node: Option<LocalNode>,
-        config: Config,
-        clock: Clock,
-    ) -> Result<Server, RouterError> {
-        Server::bind_with_mapping(local_node, config, Mapping::default(), clock).await
-    }
-
-    /// Like `bind_beside`, but locates the values for filters with `mapping`. The ID, ZIP and
-    /// modification time are located by `config.fields`.
-    pub async fn bind_with_mapping(
-        local_node: Option<LocalNode>,
+    ///
+    /// `mapping` locates the values for filters, and `config.fields` the ID, ZIP and modification
+    /// time. `local_node` is a node in the same process, which is called directly.
+    pub async fn bind(
         mut config: Config,
         mapping: Mapping,
+        local_node: Option<LocalNode>,
         clock: Clock,
     ) -> Result<Server, RouterError> {
         if config.nodes.is_empty() {

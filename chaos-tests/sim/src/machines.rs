@@ -301,7 +301,7 @@ fn host_node(sim: &mut Sim<'_>, machine: Rc<RefCell<Machine>>, plan: Plan, recor
         async move {
             tokio::task::spawn_local(machine.borrow().timers.clone().run());
             let stop = machine.borrow().stop.clone();
-            let ended = platbook_node::run_tuned(environment, config, tuning, stop).await;
+            let ended = platbook_node::run(environment, config, tuning, stop).await;
             on_exit(&mut machine.borrow_mut(), ended, &recorder);
             // Only a host that still runs can be crashed, which closes its connections.
             std::future::pending().await
@@ -377,7 +377,7 @@ fn host_router(sim: &mut Sim<'_>, name: String, nodes: u64, clock: Clock) {
             insecure: true,
             ..platbook_router::Config::default()
         };
-        let server = platbook_router::Server::bind(config, clock).await?;
+        let server = platbook_router::Server::bind(config, Default::default(), None, clock).await?;
         server.serve(CancellationToken::new()).await;
         Ok(())
     };

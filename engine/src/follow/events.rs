@@ -63,7 +63,8 @@ impl Event {
     }
 }
 
-/// Like [`read`](super::read), but includes origins and late reports.
+/// Reads the events after `after` from about `bytes_max` bytes of log, or from one larger entry.
+/// Blocks on disk I/O.
 pub fn read_events(
     store: &ShardStore,
     entries: &impl Entries,

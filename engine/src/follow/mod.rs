@@ -30,7 +30,6 @@ use bytes::Bytes;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 
 pub use self::backlog::{Backlog, backlog, held_from};
-use self::events::{Event, read_events};
 pub use self::plan::{CatchUpPlan, RetainedChanges};
 use crate::error::StoreError;
 use crate::log::{GroupLog, LogError, Record};
@@ -76,15 +75,6 @@ pub struct FollowedBody {
     pub frame: Bytes,
 }
 
-/// The result of reading the change stream.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reading {
-    /// The next changes: at least one. Only the numbers of late reports are missing.
-    Changes(Vec<Followed>),
-    /// No changes can be returned, for the given reason. This is never [`CatchUpPlan::Log`].
-    Not(CatchUpPlan),
-}
-
 /// An error from reading the change stream.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
@@ -113,30 +103,4 @@ pub fn retained_changes(
     let newest = store.applied().seq;
     let oldest = store.first_change(entries.first())?;
     Ok(RetainedChanges { oldest: oldest.unwrap_or(Seq(newest.0 + 1)), newest })
-}
-
-/// Reads the changes after `after` from about `bytes_max` bytes of log, or from one larger entry.
-/// Blocks on disk I/O.
-pub fn read(
-    store: &ShardStore,
-    entries: &impl Entries,
-    after: Seq,
-    bytes_max: usize,
-) -> Result<Reading, FollowError> {
-    let mut after = after;
-    loop {
-        let mut changes = Vec::new();
-        match read_events(store, entries, after, bytes_max)? {
-            Err(plan) => return Ok(Reading::Not(plan)),
-            Ok(events) => events.into_iter().for_each(|event| {
-                after = event.seq();
-                if let Event::Change(followed, _) = event {
-                    changes.push(followed);
-                }
-            }),
-        }
-        if !changes.is_empty() {
-            return Ok(Reading::Changes(changes));
-        }
-    }
 }

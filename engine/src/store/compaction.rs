@@ -164,7 +164,9 @@ mod tests {
     fn the_backlog_of_a_pause_does_not_stop_writes() {
         for compaction in [Compaction::Leveled, Compaction::Universal] {
             let dir = tempfile::tempdir().unwrap();
-            let open = || Db::open(&StoreConfig::at(dir.path()), dir.path(), compaction, true);
+            let config =
+                StoreConfig { compaction, starts_paused: true, ..StoreConfig::at(dir.path()) };
+            let open = || Db::open(&config, dir.path());
             let db = open().unwrap();
             let write = |db: &Db, may_wait| {
                 let mut batch = Batch::default();

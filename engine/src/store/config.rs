@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use super::Compaction;
+
 /// The store's location and resource limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
@@ -18,6 +20,11 @@ pub struct StoreConfig {
     pub background_jobs_max: u16,
     /// Maximum number of files that RocksDB keeps open.
     pub open_files_max: u16,
+    /// The compaction strategy.
+    pub compaction: Compaction,
+    /// Whether compactions are paused from the start. On a nearly full disk, a pending compaction
+    /// would otherwise fail.
+    pub starts_paused: bool,
     /// For simulations, the number of operations between flushes, with each entry counting as a few
     /// extra. Flushes and compactions then run synchronously, so the disk state is deterministic.
     pub simulated_flushes: Option<u64>,
@@ -34,6 +41,8 @@ impl StoreConfig {
             background_jobs_max: 4,
             // Leave file descriptors for sockets under the usual soft limit of 1024.
             open_files_max: 512,
+            compaction: Compaction::Leveled,
+            starts_paused: false,
             simulated_flushes: None,
         }
     }

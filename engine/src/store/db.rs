@@ -102,13 +102,9 @@ impl fmt::Debug for Db {
 }
 
 impl Db {
-    /// Opens or creates a database. With `is_paused`, no compaction starts.
-    pub(super) fn open(
-        config: &StoreConfig,
-        path: &Path,
-        compaction: Compaction,
-        is_paused: bool,
-    ) -> Result<Db, StoreError> {
+    /// Opens or creates a database.
+    pub(super) fn open(config: &StoreConfig, path: &Path) -> Result<Db, StoreError> {
+        let StoreConfig { compaction, starts_paused: is_paused, .. } = *config;
         let cache = Cache::new_lru_cache(config.block_cache_bytes + config.memtable_bytes);
         let mut options = options(config, &cache);
         compaction.configure(&mut options);

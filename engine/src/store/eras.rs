@@ -12,7 +12,7 @@ use crate::error::StoreError;
 const VERSION: u8 = 1;
 
 impl ShardStore {
-    /// Returns a shard's eras. They cover every change that was read from the store before this call.
+    /// Returns the shard's eras. They cover every change that was read before this call.
     pub fn eras(&self) -> Result<Eras, StoreError> {
         Ok(read(self.inner.db(), &Key::Eras(self.id()), decode)?.unwrap_or_default())
     }

@@ -98,8 +98,8 @@ impl Counter {
 }
 
 impl ShardStore {
-    /// Returns the count of a shard. After a restart, a snapshot or a split, this first performs one
-    /// step of a scan per call, and returns `None`.
+    /// Returns the count of a shard. After a restart, a snapshot or a split, this first performs
+    /// one step of a scan per call, and returns `None`.
     ///
     /// # Errors
     ///

@@ -85,18 +85,8 @@ impl ShardStore {
 
     /// Returns registers that have been unsettled since before `before`, oldest first. `after` is
     /// the time and ID of the last result of the previous page.
+    /// A page also ends once its held bodies reach `bytes_max`.
     pub fn unsettled(
-        &self,
-        before: TimeMs,
-        after: Option<(TimeMs, &str)>,
-        limit: usize,
-    ) -> Result<Vec<Unsettled>, StoreError> {
-        self.unsettled_page(before, after, limit, usize::MAX)
-    }
-
-    /// Like [`ShardStore::unsettled`], but also ends the page once its held bodies reach
-    /// `bytes_max`.
-    pub fn unsettled_page(
         &self,
         before: TimeMs,
         after: Option<(TimeMs, &str)>,

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use platbook_protocol::{ReplicaId, ShardId, SlotRange, TimeMs};
 use tokio::sync::watch;
 
-use super::compaction::Compaction;
 use super::config::StoreConfig;
 use super::db::{Db, MayWait};
 use super::key::Key;
@@ -100,27 +99,12 @@ pub struct Counters {
 impl Store {
     /// Opens or creates the store and deletes the files of interrupted snapshot installations.
     pub fn open(config: StoreConfig) -> Result<Store, StoreError> {
-        Store::open_with(config, false)
-    }
-
-    /// Like [`Store::open`], but optionally with compactions paused from the start, because a
-    /// pending compaction would otherwise fail on a nearly full disk.
-    pub fn open_with(config: StoreConfig, compactions_paused: bool) -> Result<Store, StoreError> {
-        Store::open_with_compaction(config, Compaction::Leveled, compactions_paused)
-    }
-
-    /// Like [`Store::open_with`], with the given compaction strategy.
-    pub fn open_with_compaction(
-        config: StoreConfig,
-        compaction: Compaction,
-        compactions_paused: bool,
-    ) -> Result<Store, StoreError> {
         let incoming = config.path.join(INCOMING_DIR);
         if incoming.exists() {
             fs::remove_dir_all(&incoming).map_err(io("clear", &incoming))?;
         }
         fs::create_dir_all(&incoming).map_err(io("create", &incoming))?;
-        let db = Db::open(&config, &config.path.join(DB_DIR), compaction, compactions_paused)?;
+        let db = Db::open(&config, &config.path.join(DB_DIR))?;
         // RocksDB syncs its files, but not their parent directories.
         let parent = config.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         for dir in parent.into_iter().chain([config.path.as_path()]) {

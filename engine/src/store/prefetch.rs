@@ -234,7 +234,7 @@ mod tests {
     fn every_key_gets_its_own_value_whether_or_not_the_pool_has_a_free_thread() {
         let dir = tempfile::tempdir().unwrap();
         let config = StoreConfig::at(dir.path());
-        let db = Db::open(&config, dir.path(), Compaction::Leveled, false).unwrap();
+        let db = Db::open(&config, dir.path()).unwrap();
         let ids: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
         let mut batch = Batch::default();
         for id in ids.iter().step_by(2) {

@@ -106,12 +106,6 @@ impl Criteria {
             && self.areas.iter().all(|area| place.is_some_and(|place| area.contains(place)))
     }
 
-    /// Matches the [public] fields of a listing, ignoring its ZIP.
-    pub fn fits_public(&self, shown: &Map<String, Value>) -> bool {
-        let anywhere = Criteria { zips: Vec::new(), ..self.clone() };
-        public::interpret(shown, |listing| anywhere.matches(Zip::Unknown, listing))
-    }
-
     /// Returns whether a listing that is stored under `zip` is public and meets every criterion. A
     /// listing whose address is withheld is in no area, since a small area would reveal it.
     pub fn matches(&self, zip: Zip, listing: &Listing<'_>) -> bool {

@@ -16,11 +16,6 @@ pub fn public(listing: &[u8]) -> Option<Map<String, Value>> {
     read(listing).public_json()
 }
 
-/// Returns whether a JSON value is false in any of the spellings that MLS providers use.
-pub fn is_no(json: Option<&str>) -> bool {
-    json.is_some_and(|json| value::boolean(json.trim()) == Ok(Some(false)))
-}
-
 /// Reads a JSON number or a numeric string.
 pub fn number(value: &Value) -> Option<f64> {
     match value {
@@ -49,7 +44,7 @@ pub fn address(shown: &Map<String, Value>) -> String {
 }
 
 /// Interprets a projection. It has standard names, so the configured mapping does not apply.
-pub(crate) fn interpret<T>(shown: &Map<String, Value>, read: impl FnOnce(&Listing<'_>) -> T) -> T {
+fn interpret<T>(shown: &Map<String, Value>, read: impl FnOnce(&Listing<'_>) -> T) -> T {
     static STANDARD: LazyLock<Mapping> = LazyLock::new(Mapping::default);
     read(&Listing::new(&STANDARD, &serde_json::to_vec(shown).unwrap_or_default()))
 }

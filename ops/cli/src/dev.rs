@@ -189,7 +189,7 @@ fn start_nodes(
         let mut config = node(args, at + 1, address, &peers.join(","))?;
         config.tls = Some(Source::memory(keys.issue(Role::Node, &config.id.to_string())?));
         components.start(format!("node {}", at + 1), |stop| async {
-            Ok(platbook_node::run(config, stop).await?)
+            Ok(platbook_node::run(Default::default(), config, Default::default(), stop).await?)
         });
     }
     Ok(())

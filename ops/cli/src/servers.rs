@@ -9,7 +9,7 @@ use platbook_http::SecretUrl;
 use platbook_ingest::send::{send, terminal_progress};
 use platbook_ingest::{IngestConfig, Ingester, SendConfig};
 use platbook_listing::mapping;
-use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning, run_tuned};
+use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning};
 use platbook_parser::Zone;
 use platbook_queue::{Action, Policy, ServeConfig};
 use platbook_router::config::{Audit, Ordering};
@@ -101,7 +101,7 @@ async fn bind_router(
     mut config: RouterConfig,
 ) -> Result<Server, RouterError> {
     config.fields = mapping().keys().clone();
-    Server::bind_with_mapping(neighbour, config, mapping().clone(), Clock::system()).await
+    Server::bind(config, mapping().clone(), neighbour, Clock::system()).await
 }
 
 /// The configuration of a node and its optional embedded router.
@@ -175,7 +175,7 @@ pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
     let stop_wait = node.stop_wait();
     let Some(listen) = router else {
         return shutdown::serve_on(stop_wait, |stop| async {
-            run_tuned(Environment::default(), node, tuning, stop).await.context("node")
+            platbook_node::run(Environment::default(), node, tuning, stop).await.context("node")
         });
     };
     let others = node.peers.iter().filter(|peer| peer.id != node.node());
@@ -210,7 +210,7 @@ async fn node_with_router(
     let router = bind_router(Some(neighbour), config).await;
     let mut router = router.context("router")?.serve(stop.child_token());
     let node_stop = CancellationToken::new();
-    let mut node = run_tuned(environment, node, tuning, node_stop.clone());
+    let mut node = platbook_node::run(environment, node, tuning, node_stop.clone());
     let ended = tokio::select! {
         ended = &mut node => {
             stop.cancel();

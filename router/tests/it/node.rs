@@ -132,7 +132,8 @@ impl Drop for Cluster {
 pub(crate) async fn router(config: Config, stop: CancellationToken) -> Client {
     let listen = "127.0.0.1:0".parse().expect("an address");
     let config = Config { listen, ..config };
-    let server = Server::bind(config, Clock::system()).await.expect("a free port");
+    let server =
+        Server::bind(config, Default::default(), None, Clock::system()).await.expect("a free port");
     let address = server.address();
     tokio::spawn(server.serve(stop));
     Client::new(address)

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::events::ENTRIES_MAX;
+use super::events::{ENTRIES_MAX, Event, read_events};
 use super::*;
 use crate::log::faults::FaultyFiles;
 use crate::log::{LogConfig, SharedLog, WriterKind};
@@ -192,6 +192,41 @@ fn put_row(rows: &mut BTreeMap<(Zip, String), Vec<u8>>, row: &PhaseRow) {
 
 fn put(id: &str, frame: &str) -> (String, Zip, Option<String>) {
     (id.to_string(), ZIPS[0], Some(frame.to_string()))
+}
+
+/// The result of reading the change stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Reading {
+    /// The next changes: at least one. Only the numbers of late reports are missing.
+    Changes(Vec<Followed>),
+    /// No changes can be returned, for the given reason. This is never [`CatchUpPlan::Log`].
+    Not(CatchUpPlan),
+}
+
+/// Reads the changes after `after` from about `bytes_max` bytes of log, or from one larger entry.
+///
+fn read(
+    store: &ShardStore,
+    entries: &impl Entries,
+    after: Seq,
+    bytes_max: usize,
+) -> Result<Reading, FollowError> {
+    let mut after = after;
+    loop {
+        let mut changes = Vec::new();
+        match read_events(store, entries, after, bytes_max)? {
+            Err(plan) => return Ok(Reading::Not(plan)),
+            Ok(events) => events.into_iter().for_each(|event| {
+                after = event.seq();
+                if let Event::Change(followed, _) = event {
+                    changes.push(followed);
+                }
+            }),
+        }
+        if !changes.is_empty() {
+            return Ok(Reading::Changes(changes));
+        }
+    }
 }
 
 fn seqs(changes: &[Followed]) -> Vec<u64> {

@@ -127,21 +127,21 @@ fn a_slot_of_another_shard_is_refused_without_effect() {
 fn a_move_is_unsettled_until_it_is_settled() {
     let mut f = Fixture::new();
     f.op(NOW, admit("A", upsert(ZIP_A, NOW, b"one")));
-    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 10).unwrap(), []);
+    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 10, usize::MAX).unwrap(), []);
     f.op(NOW + 1, admit("A", upsert(ZIP_B, NOW + 1, b"two")));
-    let unsettled = f.shard.unsettled(TimeMs(NOW + 2), None, 10).unwrap();
+    let unsettled = f.shard.unsettled(TimeMs(NOW + 2), None, 10, usize::MAX).unwrap();
     assert_eq!(unsettled.len(), 1);
     assert_eq!(unsettled[0].since, TimeMs(NOW + 1));
-    assert_eq!(f.shard.unsettled(TimeMs(NOW + 1), None, 10).unwrap(), []);
+    assert_eq!(f.shard.unsettled(TimeMs(NOW + 1), None, 10, usize::MAX).unwrap(), []);
     let seen = Some((TimeMs(NOW + 1), "A"));
-    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), seen, 10).unwrap(), []);
+    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), seen, 10, usize::MAX).unwrap(), []);
 
     let revision = f.shard.register("A").unwrap().unwrap().revision;
     let old = Operation::Settle { id: "A", revision: Revision(1) };
     assert_eq!(f.op(NOW + 2, old), Outcome::Settled(Settled::NotCurrent));
     let settle = Operation::Settle { id: "A", revision };
     assert_eq!(f.op(NOW + 2, settle), Outcome::Settled(Settled::Done));
-    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 10).unwrap(), []);
+    assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 10, usize::MAX).unwrap(), []);
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_held_body_stays_until_settled_or_superseded() {
         Operation::Admit(Submission::new(id, admission, Some(Body { summary: b"s", frame })))
     };
     let held = |f: &Fixture| {
-        let list = f.shard.unsettled(TimeMs(u64::MAX), None, 10).unwrap();
+        let list = f.shard.unsettled(TimeMs(u64::MAX), None, 10, usize::MAX).unwrap();
         list.into_iter().map(|u| u.held.map(|held| held.frame)).collect::<Vec<_>>()
     };
     f.op(NOW, hold(upsert(ZIP_A, NOW, b"one"), b"one"));

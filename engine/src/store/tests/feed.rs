@@ -103,6 +103,6 @@ fn a_shuffled_and_duplicated_feed_converges() {
                 );
             }
         }
-        assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 100).unwrap(), []);
+        assert_eq!(f.shard.unsettled(TimeMs(u64::MAX), None, 100, usize::MAX).unwrap(), []);
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::store::compaction::Compaction;
 use crate::store::config::StoreConfig;
 use crate::store::db::{Batch, Db};
 use crate::store::options::{MEMTABLE_BYTES_MAX, flushed_at};
@@ -12,7 +11,7 @@ use crate::store::options::{MEMTABLE_BYTES_MAX, flushed_at};
 fn a_put_after_a_range_deletion_deletes_nothing_while_other_threads_write() {
     let dir = tempfile::tempdir().unwrap();
     let config = StoreConfig::at(dir.path());
-    let db = &Db::open(&config, dir.path(), Compaction::default(), false).unwrap();
+    let db = &Db::open(&config, dir.path()).unwrap();
     let write = |fill: &dyn Fn(&mut Batch)| {
         let mut batch = Batch::default();
         fill(&mut batch);

@@ -75,7 +75,7 @@ fn the_compaction_strategy_can_change_at_every_restart() {
     let source = filled();
     let dir = tempfile::tempdir().unwrap();
     for compaction in [Compaction::Universal, Compaction::Leveled, Compaction::Universal] {
-        let store = Store::open_with_compaction(config(&dir), compaction, false).unwrap();
+        let store = Store::open(StoreConfig { compaction, ..config(&dir) }).unwrap();
         let shard = store.shard(SHARD, Some(ALL), REPLICA).unwrap();
         // Each installation adds a sorted run, so this triggers compactions.
         for _ in 0..14 {

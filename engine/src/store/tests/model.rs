@@ -307,7 +307,7 @@ impl Model {
             assert_eq!(state.seq.0, self.zip_seqs.get(&zip).copied().unwrap_or(0), "seed {seed}");
         }
         let unsettled: BTreeMap<String, Option<Vec<u8>>> = shard
-            .unsettled(TimeMs(u64::MAX), None, 100)
+            .unsettled(TimeMs(u64::MAX), None, 100, usize::MAX)
             .unwrap()
             .into_iter()
             .map(|u| (u.id, u.held.map(|held| held.frame)))

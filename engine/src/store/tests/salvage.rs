@@ -134,7 +134,7 @@ impl Sharded {
         }
         for shard in &self.shards {
             contents::assert_sound(shard);
-            assert_eq!(shard.unsettled(TimeMs(u64::MAX), None, 1).unwrap(), []);
+            assert_eq!(shard.unsettled(TimeMs(u64::MAX), None, 1, usize::MAX).unwrap(), []);
         }
         listings
     }

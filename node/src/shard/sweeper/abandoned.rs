@@ -88,7 +88,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
             revisit_at = Instant::now() + revisit_interval(left);
         }
         // Polling would cost an idle node a read of every shard several times per second.
-        let next = sweep.read(|store, after| store.unsettled_page(TimeMs(u64::MAX), after, 1, 1));
+        let next = sweep.read(|store, after| store.unsettled(TimeMs(u64::MAX), after, 1, 1));
         let next = next.await;
         let is_complete = is_revisit && passed.is_ok() && sweep.shard.abandoned_writes() == 0;
         if is_complete && next.as_ref().is_ok_and(Vec::is_empty) {
@@ -179,7 +179,7 @@ impl Sweep {
         while due > 0 && self.shard.group().is_leader() {
             let _turn = self.client.turns.take(due).await;
             let page = self.read(move |store, after| {
-                let page = store.unsettled_page(before, after, BATCH_OPS_MAX, PAGE_BYTES)?;
+                let page = store.unsettled(before, after, BATCH_OPS_MAX, PAGE_BYTES)?;
                 let dated = |one: Unsettled| Ok((store.deciding_message(&one.id)?, one));
                 page.into_iter().map(dated).collect::<Result<Vec<_>, StoreError>>()
             });

@@ -134,7 +134,7 @@ impl Cluster {
         let (clock, log_files) = (self.clock(id), self.power.files(id));
         let simulated = self.simulated.clone();
         let environment = Environment { clock, log_files, simulated, ..Environment::default() };
-        let node = platbook_node::run_tuned(environment, config, self.tuning, stopped);
+        let node = platbook_node::run(environment, config, self.tuning, stopped);
         let run = async move { node.await.map_err(|e| e.to_string()) };
         let machine = self.power.machine();
         let task = match &machine {
