@@ -156,7 +156,6 @@ impl Admin {
     }
 
     /// Like [`Admin::cluster_status_with_hashes`], but hashes only the replicas of `shard`.
-    #[doc(hidden)]
     pub async fn cluster_status_with_hashes_of(
         &self,
         shard: ShardId,

@@ -120,7 +120,6 @@ impl StoreError {
 
     /// Returns whether a replica disagrees with its ledger. That is no evidence against the disk,
     /// so it is not [damage](StoreError::is_damage).
-    #[doc(hidden)]
     pub fn is_contradiction(&self) -> bool {
         matches!(self, StoreError::Corrupt { what: CONTENTS, .. })
     }

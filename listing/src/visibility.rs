@@ -36,7 +36,6 @@ pub enum HiddenReason {
     /// The body or a display permission cannot be interpreted.
     Unreadable,
     /// A column looks like a display flag, but its meaning is unclear.
-    #[doc(hidden)]
     UnmappedFlag,
 }
 

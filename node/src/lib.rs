@@ -34,7 +34,6 @@ mod environment;
 pub mod error;
 mod fenced_replicas;
 mod fencing;
-#[doc(hidden)]
 pub mod fuzz;
 mod health;
 mod identity;

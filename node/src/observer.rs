@@ -24,10 +24,8 @@ pub trait RaftObserver: Send + Sync {
     /// The replica installed a snapshot that includes the entries up to `index`.
     fn installs(&self, shard: ShardId, replica: ReplicaId, index: u64);
     /// The node opened its store. A clone keeps the database open.
-    #[doc(hidden)]
     fn opens(&self, _node: NodeId, _store: &Store) {}
     /// Returns whether the node must wait before it applies entries, as if its tables hung.
-    #[doc(hidden)]
     fn stalls(&self, _node: NodeId) -> bool {
         false
     }

@@ -14,26 +14,19 @@ pub struct Tuning {
     /// is corrected once it has persisted for three intervals.
     pub planner_interval: Duration,
     /// The pause between two comparisons of a shard's replicas. Zero disables them.
-    #[doc(hidden)]
     pub comparison_interval: Duration,
     /// The combined rate of the snapshots that the node sends.
-    #[doc(hidden)]
     pub snapshot_bytes_per_second: u64,
     /// A replica is current if it has every entry that was committed this long ago. The node uses
     /// at least two election timeouts, because heartbeats carry the evidence.
-    #[doc(hidden)]
     pub lag_max: Duration,
     /// Overrides `--away-minutes-max`.
-    #[doc(hidden)]
     pub away_max: Option<Duration>,
     /// Whether the node may take another address, provided that it is alone in its cluster.
-    #[doc(hidden)]
     pub may_readdress: bool,
     /// Whether a ready node becomes unready without a majority, or while a shard has no leader.
-    #[doc(hidden)]
     pub has_strict_readiness: bool,
     /// Limits the ordering cache, which otherwise may take half of the memory for caches.
-    #[doc(hidden)]
     pub ordering_cache_max: Option<u64>,
 }
 

@@ -331,13 +331,11 @@ pub enum Repair {
     /// Lowers the times in a register that a wrong clock has put in the future, and reports the
     /// listing as a suspect. Requires format level 6. From level 8 on, it notes those times that
     /// the retention clock keeps it from lowering.
-    #[doc(hidden)]
     LowerTimes {
         /// The listing ID.
         id: String,
     },
     /// Like `Fence`, but outlasts `ResetHorizons` for one listing. Requires format level 7.
-    #[doc(hidden)]
     FenceListing {
         /// A ZIP of the shard.
         zip: Zip,
@@ -347,25 +345,20 @@ pub enum Repair {
         revision: Revision,
     },
     /// Precedes a scan of all registers for future times. Requires format level 8.
-    #[doc(hidden)]
     BeginTimeCheck,
     /// Follows that scan, and ends the shard's report of the times that it has lowered. It has no
     /// effect if a clock was wrong in between. Requires format level 8.
-    #[doc(hidden)]
     EndTimeCheck {
         /// The greatest future time that the scan has left.
         remaining: Option<TimeMs>,
     },
     /// Changes a register so that it accounts for rows that contradict it. The sweeper then writes
     /// and erases rows as usual. Requires format level 8.
-    #[doc(hidden)]
     Realign(Box<Realignment>),
     /// Orders the leader to compare all the shard's rows and registers with their counterparts, and
     /// makes the writes of earlier decisions expire. Requires format level 8.
-    #[doc(hidden)]
     BeginComparison,
     /// Records the progress of that comparison. Requires format level 8.
-    #[doc(hidden)]
     Compared {
         /// The time of the entry that ordered it.
         begun: TimeMs,
@@ -376,7 +369,6 @@ pub enum Repair {
 
 impl Repair {
     /// Returns the format level that the command requires.
-    #[doc(hidden)]
     pub fn level(&self) -> Level {
         match self {
             Repair::Fence { .. }

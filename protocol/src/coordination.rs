@@ -237,7 +237,6 @@ impl Coordination {
     }
 
     /// Starts a delivery. The tag applies only if the admission has a condition.
-    #[doc(hidden)]
     pub fn tagged(mut admission: Admission, tag: Option<Tag>) -> Coordination {
         let tag = admission.if_match.and(tag);
         if tag.is_some() {
@@ -301,7 +300,6 @@ impl Coordination {
     }
 
     /// Returns the tag of the current step, if that is a conditional admission.
-    #[doc(hidden)]
     pub fn tag(&self) -> Option<Tag> {
         self.unproven.map(Tag::Key).or(self.tag).filter(|_| self.stage == Stage::Admit)
     }

@@ -57,46 +57,32 @@ impl Level {
     /// Consumer groups that have an owner, and group commands that identify their requester.
     pub const GROUP_OWNERS: Level = Level(5);
     /// The eras of a shard, tokens that name them, and declared rewinds.
-    #[doc(hidden)]
     pub const ERAS: Level = Level(6);
     /// Admissions that carry their write key in a field of its own.
-    #[doc(hidden)]
     pub const KEY_FIELDS: Level = Level(6);
     /// The repair `LowerTimes`.
-    #[doc(hidden)]
     pub const LOWERED_TIMES: Level = Level(6);
     /// Operations that name their message, changes that have origins, and late reports.
-    #[doc(hidden)]
     pub const LATE_REPORTS: Level = Level(7);
     /// Admissions that carry a sketch of their listing.
-    #[doc(hidden)]
     pub const SKETCHES: Level = Level(7);
     /// Checkpoints in the system shard.
-    #[doc(hidden)]
     pub const CHECKPOINTS: Level = Level(7);
     /// The repair `FenceListing`.
-    #[doc(hidden)]
     pub const LISTING_FENCES: Level = Level(7);
     /// Shards that keep a ledger of their contents.
-    #[doc(hidden)]
     pub const LEDGERS: Level = Level(7);
     /// Several calls to a node in one request.
-    #[doc(hidden)]
     pub const BUNDLES: Level = Level(7);
     /// One heartbeat message for all quiet groups. Earlier releases close a link that carries it.
-    #[doc(hidden)]
     pub const BEATS: Level = Level(7);
     /// Late reports of versions that were published out of order.
-    #[doc(hidden)]
     pub const PROVIDER_ORDER: Level = Level(8);
     /// Shards that refuse a message instead of letting it lose to a send time in the future.
-    #[doc(hidden)]
     pub const FUTURE_TIMES: Level = Level(8);
     /// Sketches that say whether their offer has ended.
-    #[doc(hidden)]
     pub const ENDINGS: Level = Level(8);
     /// The comparison of rows with registers, its repairs, and the tenures that those rely on.
-    #[doc(hidden)]
     pub const AGREEMENT: Level = Level(8);
     /// The newest level that this release reads and writes.
     pub const NEWEST: Level = Level(8);

@@ -4,23 +4,25 @@
 //! Reading order:
 //! 1. [`id`], [`zip`], [`slot`]: identifiers and hash partitioning.
 //! 2. [`register`], [`version`], [`row`]: conflict resolution for a listing and its rows.
-//! 3. `command`: everything that a shard can be asked to do. `command_codec`, [`codec`]: its bytes.
-//!    [`op`]: lists of operations.
+//! 3. [`command`]: everything that a shard can be asked to do. `command_codec`, [`codec`]: its
+//!    bytes. [`op`]: lists of operations.
 //! 4. [`coordination`], [`read_by_id`], [`conditional`]: the write and read protocols.
-//!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
-//!    `correction`: the recovery from clocks that were wrong together.
-//!    `late`: the reports from which a consumer replays the history of a listing.
-//!    `agreement`: the comparison of rows with their registers.
-//! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
-//!    and split history. `replication`: whether every replica votes and is current.
-//! 6. [`frame`], [`summary`]: a compressed listing, and the values that filters match.
-//! 7. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
-//!    formats. `history`: how a position is recognised after a rewind.
-//! 8. [`group`], [`backup`]: consumer groups, and the export and import of ordering state.
-//! 9. [`rpc`], [`problem`], [`loopback`], [`trace`]: RPC messages, error codes, loopback detection
-//!    and trace context. [`status`]: the JSON status of the cluster and its consumer groups.
-//! 10. [`backoff`]: retry delays.
-//! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
+//!    [`vetting`]: the comparison of an upsert with the stored listing.
+//!    [`late`]: the reports from which a consumer replays the history of a listing.
+//! 5. [`time`], [`future`], [`correction`]: the limits on wrong clocks, and the recovery from them.
+//!    [`repair`], [`fences`]: the commands that repair a shard, and those that stop stalled writes.
+//!    [`agreement`]: the comparison of rows with their registers.
+//! 6. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
+//!    and split history. [`replication`]: whether every replica votes and is current.
+//! 7. [`frame`], [`summary`]: a compressed listing, and the values that filters match.
+//! 8. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
+//!    formats. [`history`]: how a position is recognised after a rewind.
+//! 9. [`group`], [`checkpoint`], [`backup`]: consumer groups, the state that services keep in the
+//!    store, and the export and import of ordering state.
+//! 10. [`rpc`], [`bundle`], [`problem`], [`loopback`], [`trace`]: RPC messages, error codes,
+//!     loopback detection and trace context. [`status`]: the JSON status of the cluster.
+//! 11. [`backoff`]: retry delays.
+//! 12. [`oracle`], [`planted`]: a reference model and feature-gated bug injection for tests.
 
 pub mod agreement;
 pub mod backoff;
@@ -50,7 +52,6 @@ pub mod op;
 pub mod oracle;
 pub mod ordering;
 pub mod placement;
-#[doc(hidden)]
 pub mod planted;
 pub mod problem;
 pub mod read_by_id;

@@ -108,19 +108,14 @@ pub enum OrderingBug {
     /// A decision whose body is not held is never checked against its row.
     NeverConfirmed,
     /// A position from before a rewind of the disks is accepted.
-    #[doc(hidden)]
     UnnoticedRewind,
     /// A register keeps its future times after the clocks have been corrected.
-    #[doc(hidden)]
     FutureKept,
     /// A resolved timestamp stays in the future after the clocks have been corrected.
-    #[doc(hidden)]
     ResolvedNeverFalls,
     /// A late message is acknowledged without a report.
-    #[doc(hidden)]
     DropLateVersions,
     /// A message that loses to a send time in the future is acknowledged as stale.
-    #[doc(hidden)]
     FutureWins,
 }
 

@@ -18,7 +18,6 @@ mod changes;
 pub mod config;
 mod dictionaries;
 pub mod error;
-#[doc(hidden)]
 pub mod fuzz;
 mod groups;
 mod http;

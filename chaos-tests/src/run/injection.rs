@@ -1,4 +1,4 @@
-//! What a run injects. The released [`Fault`] cannot gain a variant, so it only selects from these.
+//! What a run injects. A [`Fault`] that the user names selects one or more of these.
 
 use super::fault::Fault;
 

@@ -252,7 +252,6 @@ impl ManagedCluster {
     }
 
     /// Like [`ManagedCluster::start`], but passes `node_flags` to every node.
-    #[doc(hidden)]
     pub async fn start_with(
         mut layout: cluster::Layout,
         node_flags: &[&str],

@@ -129,7 +129,6 @@ impl Identity {
     }
 
     /// Returns why the files on disk are not in use, if they are not.
-    #[doc(hidden)]
     pub fn rejection(&self) -> Option<String> {
         self.keys();
         Some(self.said.lock().expect("never poisoned").clone()).filter(|error| !error.is_empty())

@@ -217,7 +217,6 @@ impl GroupLog {
 
     /// Returns the last entry of each term among the live entries in `range`, without reading the
     /// disk.
-    #[doc(hidden)]
     pub fn term_ends(&self, range: Range<u64>) -> Result<Vec<EntryId>, LogError> {
         let inner = self.group.inner();
         let term_at = |index| inner.term_of_live(self.group.replica, index);

@@ -46,7 +46,6 @@ pub mod error;
 mod event;
 pub mod faults;
 pub mod files;
-#[doc(hidden)]
 pub mod fuzz;
 mod group;
 mod index;

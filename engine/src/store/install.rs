@@ -110,7 +110,6 @@ impl Installer {
     }
 
     /// Fails unless the whole snapshot has arrived. A sender that finds damage just stops.
-    #[doc(hidden)]
     pub fn check_complete(&self) -> Result<(), StoreError> {
         if !self.end_seen || !self.buffer.is_empty() {
             return Err(self.refused(StreamError::Truncated));

@@ -32,7 +32,6 @@ mod consumer_groups;
 mod contents;
 mod db;
 mod eras;
-#[doc(hidden)]
 pub mod fuzz;
 mod headcount;
 mod inspect;

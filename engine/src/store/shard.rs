@@ -365,7 +365,6 @@ impl ShardStore {
     }
 
     /// Returns the message that has decided an unsettled register, with its send time.
-    #[doc(hidden)]
     pub fn deciding_message(&self, id: &str) -> Result<Option<Received>, StoreError> {
         let record = read(self.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
         Ok(record.and_then(|RegisterRecord { register, trail, .. }| {

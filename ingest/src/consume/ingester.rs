@@ -170,14 +170,12 @@ impl Ingester {
     }
 
     /// Leaves the queue alone until these services have accepted the cluster, if it is empty.
-    #[doc(hidden)]
     #[must_use]
     pub fn waiting_for(self, awaited: Option<Awaited>) -> Ingester {
         Ingester { awaited, ..self }
     }
 
     /// Sets whether listings keep the price cuts and returns that their messages reveal.
-    #[doc(hidden)]
     #[must_use]
     pub fn tracking_history(mut self, is_enabled: bool) -> Ingester {
         self.shared.tracker = is_enabled.then(Tracker::default);

@@ -27,7 +27,6 @@
 mod acker;
 mod applied;
 mod form;
-#[doc(hidden)]
 pub mod fuzz;
 mod history;
 mod horizon;

@@ -47,22 +47,16 @@ pub struct Facts {
     /// Whether the home has air conditioning.
     pub cooling: Option<bool>,
     /// Whether the land is leased.
-    #[doc(hidden)]
     pub land_lease: Option<bool>,
     /// Whether the view includes water.
-    #[doc(hidden)]
     pub water_view: Option<bool>,
     /// Whether the view includes a golf course.
-    #[doc(hidden)]
     pub golf_view: Option<bool>,
     /// Whether the view includes mountains.
-    #[doc(hidden)]
     pub mountain_view: Option<bool>,
     /// Whether the view includes a city.
-    #[doc(hidden)]
     pub city_view: Option<bool>,
     /// Whether the view includes anything else.
-    #[doc(hidden)]
     pub other_view: Option<bool>,
 }
 

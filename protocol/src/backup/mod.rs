@@ -37,7 +37,6 @@ pub struct SavedRegister {
 
 impl SavedRegister {
     /// Returns what a backup keeps of a register.
-    #[doc(hidden)]
     pub fn of(register: &Register) -> SavedRegister {
         let Register { revision, alive, upsert, delete, .. } = *register;
         SavedRegister { revision, alive, upsert, delete }

@@ -133,7 +133,6 @@ pub struct GroupRequest {
 impl GroupRequest {
     /// Like [`GroupChange::apply`], but returns [`GroupOutcome::Taken`] with the unchanged group if
     /// the requester lacks access to it.
-    #[doc(hidden)]
     pub fn apply(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
         let GroupRequest { requester, action } = self;
         let Some(mut group) = known else {

@@ -137,7 +137,6 @@ pub enum GroupOutcome {
 impl GroupChange {
     /// Applies the change to the `known` group. `now` is the proposer's clock, and `number` is the
     /// command's position in the system shard's log.
-    #[doc(hidden)]
     pub fn apply(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
         let group = match (self, known) {
             (GroupChange::Create { secret, .. }, Some(group)) => {

@@ -23,7 +23,6 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering: Option<String>,
     /// The cluster time. Older routers omit it, as does one that has not learned it yet.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<TimeMs>,
     /// The newest compression dictionary, or 0 before the first.
@@ -42,7 +41,6 @@ pub struct ClusterStatus {
     /// All shards, starting with the system shard.
     pub shards: Vec<ShardStatus>,
     /// The lag of each replica for which it is known. Older routers omit it.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replication: Vec<ReplicaLag>,
 }

@@ -73,7 +73,6 @@ impl Client {
     }
 
     /// Combines [`Client::with_tls`] and [`Client::with_system_proxy`].
-    #[doc(hidden)]
     pub fn with_tls_and_system_proxy(config: ClientConfig) -> Client {
         Client::build(config, Some(Matcher::from_env()))
     }

@@ -62,7 +62,6 @@ pub enum Grant {
     /// Access to the accounts, saved searches and emails of all users.
     Users,
     /// Access to the routes of [`Permission::Write`], without the access to users that it implies.
-    #[doc(hidden)]
     Ingest,
 }
 

@@ -119,7 +119,6 @@ pub struct ServeArgs {
 
 impl ServeArgs {
     /// Names the configuration file, for the commands that the console runs.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_config(mut self, file: Option<PathBuf>) -> ServeArgs {
         self.tools.config = file;

@@ -82,7 +82,6 @@ pub enum WarehouseError {
     State(String),
     /// The records of forgotten listings could not be read.
     #[error(transparent)]
-    #[doc(hidden)]
     Forgotten(#[from] platbook_storage::ErasureError),
     /// A background task panicked or was cancelled.
     #[error("a background task failed: {0}")]

@@ -33,8 +33,17 @@ const BINCODE_DERIVES: [&str; 3] = ["BorrowDecode", "Decode", "Encode"];
 
 /// Applies every rule to one file.
 pub(crate) fn check(file: &Source) -> Vec<Finding> {
-    let rules =
-        [sizes, function_lengths, file_name, imports, leftovers, sleeps, panics, checkout_paths];
+    let rules = [
+        sizes,
+        function_lengths,
+        file_name,
+        imports,
+        leftovers,
+        back_doors,
+        sleeps,
+        panics,
+        checkout_paths,
+    ];
     rules.iter().flat_map(|rule| rule(file)).collect()
 }
 
@@ -184,6 +193,25 @@ fn leftovers(file: &Source) -> Vec<Finding> {
     found
 }
 
+/// Finds second names and unofficial exports. Only the client has a promised API, so only it needs
+/// to set apart what is meant for our own crates.
+fn back_doors(file: &Source) -> Vec<Finding> {
+    let mut marks = vec![("#[deprecated", "delete the old name, and change its callers")];
+    if !file.path.starts_with("client/") {
+        marks.push(("#[doc(hidden)]", "document the item, or make it private"));
+        marks.push(("mod internal", "export each item from the module that defines it"));
+    }
+    let mut found = Vec::new();
+    for (at, line) in file.code.lines().enumerate() {
+        for &(mark, remedy) in &marks {
+            if line.split_once(mark).is_some_and(|(_, rest)| !rest.starts_with(is_word)) {
+                found.push(finding(file, at + 1, format!("`{mark}` is not allowed here"), remedy));
+            }
+        }
+    }
+    found
+}
+
 fn sleeps(file: &Source) -> Vec<Finding> {
     let mut found = Vec::new();
     for (at, line) in file.code.lines().enumerate() {
@@ -272,6 +300,25 @@ mod tests {
             ("protocol/src/op.rs", "use bincode::{BorrowDecode, Decode, Encode};", false),
             ("protocol/src/op.rs", "use bincode::config;", true),
             ("protocol/src/op.rs", "bincode::encode_to_vec(x)", true),
+        ];
+        for (path, line, wanted) in cases {
+            assert_eq!(!findings(path, line).is_empty(), wanted, "{path}: {line}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_deprecated_and_only_the_client_hides_items() {
+        let cases = [
+            ("node/src/a.rs", "#[deprecated(note = \"use `b`\")]", true),
+            ("client/src/a.rs", "#[deprecated]", true),
+            ("node/src/a.rs", "#[expect(deprecated)]", false),
+            ("node/src/a.rs", "#[doc(hidden)]", true),
+            ("node/src/a.rs", "// #[doc(hidden)]", false),
+            ("client/src/a.rs", "#[doc(hidden)]", false),
+            ("node/src/a.rs", "pub mod internal;", true),
+            ("node/src/a.rs", "mod internal {}", true),
+            ("node/src/a.rs", "mod internal_links;", false),
+            ("client/src/a.rs", "pub mod internal;", false),
         ];
         for (path, line, wanted) in cases {
             assert_eq!(!findings(path, line).is_empty(), wanted, "{path}: {line}");
