@@ -17,8 +17,8 @@
 //! 7. [`frame`], [`summary`]: a compressed listing, and the values that filters match.
 //! 8. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
 //!    formats. [`history`]: how a position is recognised after a rewind.
-//! 9. [`group`], [`checkpoint`], [`backup`]: consumer groups, the state that services keep in the
-//!    store, and the export and import of ordering state.
+//! 9. [`group`], [`checkpoint`], [`backup`]: consumer groups, the progress of a feed's programs,
+//!    and the export and import of ordering state.
 //! 10. [`rpc`], [`bundle`], [`problem`], [`loopback`], [`trace`]: RPC messages, error codes,
 //!     loopback detection and trace context. [`status`]: the JSON status of the cluster.
 //! 11. [`backoff`]: retry delays.

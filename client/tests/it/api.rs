@@ -49,7 +49,8 @@ fn types_implement_what_services_rely_on() {
     implement!(Client, Admin, Group, BulkBuilder, ChangesBuilder => Clone);
 
     implement!(ListingId, Zip, Listing, Versioned, Token, Write, Message => Clone + Debug + Eq);
-    implement!(Start, ChangeOp, FilterTransition, QuarantinePut, BulkAnswer, Rejection => Clone + Debug + Eq);
+    implement!(Start, ChangeOp, FilterTransition => Clone + Debug + Eq);
+    implement!(QuarantinePut, BulkAnswer, Rejection => Clone + Debug + Eq);
     implement!(Problem, Written, Outcome, GapError, BadListingId, BadZip => Clone + Debug + Eq);
     implement!(Page, Event, Change, ListingSummary => Clone + Debug + PartialEq);
     implement!(ZipQuery, Filter, GroupOptions, BulkReport, Mirror<u8>, Batch => Clone + Debug);
@@ -63,10 +64,13 @@ fn types_implement_what_services_rely_on() {
     implement!(ShardId, Revision, Seq, TimeMs => Copy + Debug + Default + Ord + Hash + Display);
     implement!(ShardId, Revision, Seq, TimeMs => Serialize + DeserializeOwned);
     implement!(Token, ListingSummary => Serialize + DeserializeOwned);
-    implement!(BulkAnswer, Rejection, Problem, Written, Outcome, FilterTransition => DeserializeOwned);
+    implement!(BulkAnswer, Rejection, Problem, Written, Outcome => DeserializeOwned);
+    implement!(FilterTransition => DeserializeOwned);
 
-    implement!(Error, WriteError, UnknownOutcome, AttemptError, ArgumentError => Clone + Send + Sync);
-    implement!(Error, WriteError, UnknownOutcome, AttemptError, ArgumentError => StdError + 'static);
+    implement!(Error, WriteError, UnknownOutcome => Clone + Send + Sync);
+    implement!(AttemptError, ArgumentError => Clone + Send + Sync);
+    implement!(Error, WriteError, UnknownOutcome => StdError + 'static);
+    implement!(AttemptError, ArgumentError => StdError + 'static);
     implement!(GapError, BadListingId, BadZip, JsonError => StdError + Send + Sync + 'static);
 
     implement!(ZipListings => Stream<Item = Result<Listing, Error>>);

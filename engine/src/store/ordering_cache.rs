@@ -77,8 +77,9 @@ impl Store {
         self.shared.db.ordering_cache().usage()
     }
 
-    /// Limits the store's ordering cache, which is off until the first call. Call this periodically,
-    /// because it also frees the memory of a cache that does not pay, which can take seconds.
+    /// Limits the store's ordering cache, which is off until the first call. Call this
+    /// periodically, because it also frees the memory of a cache that does not pay, which can take
+    /// seconds.
     pub fn limit_ordering_cache(&self, bytes: u64) {
         self.shared.db.ordering_cache().limit(bytes);
     }

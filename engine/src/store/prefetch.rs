@@ -227,8 +227,8 @@ fn thread_read_bytes() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::StoreConfig;
     use crate::store::db::Batch;
-    use crate::store::{Compaction, StoreConfig};
 
     #[test]
     fn every_key_gets_its_own_value_whether_or_not_the_pool_has_a_free_thread() {

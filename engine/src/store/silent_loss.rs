@@ -52,7 +52,7 @@ impl ShardStore {
     ///
     /// Fails if the database cannot be written.
     pub fn store_command_sum_for_test(&self, sum: CommandSum) -> Result<(), StoreError> {
-        let state = State { command_sum: Some(sum), ..store.inner.shown_state() };
+        let state = State { command_sum: Some(sum), ..self.inner.shown_state() };
         let mut batch = Batch::default();
         batch.put(&Key::State(self.id()).encode(), &state.encode());
         self.inner.db().write(batch)

@@ -54,8 +54,9 @@ impl ShardStore {
 }
 
 impl Store {
-    /// Compacts the tables that hold keys of `slots`, even while compactions are paused. Blocks until
-    /// it has finished or the store is closed. Universal compaction rewrites all tables instead.
+    /// Compacts the tables that hold keys of `slots`, even while compactions are paused. Blocks
+    /// until it has finished or the store is closed. Universal compaction rewrites all tables
+    /// instead.
     pub fn compact_slots(&self, slots: SlotRange) {
         self.shared.db.compact_range(&key::slots_range(slots));
     }

@@ -8,12 +8,11 @@ use platbook_client::changes::ListingSummary;
 use platbook_listing::{Listing, PropertyType, Visibility, states};
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
-use serde_json::{Map, Value};
 
 use crate::keys::implied_subtype_key;
 use crate::number::NumericField;
 use crate::place::{Area, Bounds, Place};
-use crate::{Measure, Range, city_key, key, public, status_key};
+use crate::{Measure, Range, city_key, key, status_key};
 
 const CORNERS_MAX: usize = 1_000;
 /// Half of the earth's circumference.

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use platbook_client::changes::ListingSummary;
-use platbook_listing::{Listing, Mapping, read, value};
+use platbook_listing::{Listing, Mapping, read};
 use serde_json::{Map, Value};
 
 /// Returns whether the listing may be shown at all.

@@ -186,7 +186,6 @@ impl Service {
         body: Bytes,
     ) -> Option<Bytes> {
         let Service { node, dictionaries, .. } = self;
-        let quarantined = ShardStore::find_quarantined;
         Some(match name {
             "propose" => self.encoded(caller, data::propose(node, dictionaries, body).await),
             "propose-named" => self.encoded(caller, data::named(node, dictionaries, body).await),
@@ -202,8 +201,10 @@ impl Service {
             "rows" => self.encoded(caller, data::rows(node, body).await),
             "zip-state" => self.encoded(caller, data::zip_state(node, body).await),
             "list" => self.encoded(caller, data::list(node, body).await),
-            "explain" => self.encoded(caller, look_up(node, body, standing).await),
-            "quarantined" => self.encoded(caller, look_up(node, body, quarantined).await),
+            "explain" => self.encoded(caller, look_up(node, body, ShardStore::winners).await),
+            "quarantined" => {
+                self.encoded(caller, look_up(node, body, ShardStore::find_quarantined).await)
+            }
             "ordering-page" => self.encoded(caller, backup::ordering_page(node, body).await),
             "restore-point" => self.encoded(caller, backup::restore_point(node, body).await),
             "newest-change" => self.encoded(caller, follow::newest_change(node, body).await),

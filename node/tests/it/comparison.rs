@@ -50,7 +50,7 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     };
     let scratch = tempfile::tempdir().expect("a directory");
     let (_other_store, other) = open(scratch.path().to_path_buf());
-    other.apply((0..=last.index).map(entry).collect()).expect("they apply");
+    other.apply(&(0..=last.index).map(entry).collect::<Vec<_>>()).expect("they apply");
     other.store_command_sum_for_test(sum).expect("it is writable");
     let mut snapshot = other.snapshot().expect("a snapshot");
     let mut installer = state.install().expect("an installer");

@@ -62,7 +62,7 @@ async fn apply_and_purge(cluster: &Cluster, map: &ShardMap, log: &GroupLog) {
         Entry { position: Position { term, index }, body }
     };
     let rest = log.read(applied.index + 1..u64::MAX, usize::MAX).expect("it is readable");
-    state.apply(rest.into_iter().map(entry).collect()).expect("they apply");
+    state.apply(&rest.into_iter().map(entry).collect::<Vec<_>>()).expect("they apply");
     store.flush().expect("it is writable");
     let (term, index) = log.state().last.expect("it has entries");
     log.purge(term, index).await.expect("it is purged");

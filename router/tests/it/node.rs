@@ -14,7 +14,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::agreement::calls::Difference;
-use platbook_protocol::command::{Operations, Response};
+use platbook_protocol::command::{self, Operations};
 use platbook_protocol::follow::Follow;
 use platbook_protocol::ordering::ResolveOrdering;
 use platbook_protocol::rpc::{
@@ -292,12 +292,12 @@ fn map(state: &State, body: &Bytes, leader: NodeId) -> Response<Body> {
     encoded(&Ok::<_, RpcError>(MapAnswer { map, leaders, dictionary }))
 }
 
-fn propose(state: &mut State, body: &Bytes) -> Response {
+fn propose(state: &mut State, body: &Bytes) -> command::Response {
     let asked: Propose<'_> = codec::decode_versioned_borrowed(body).expect("encoded");
     let ops = Operations::proposed(asked.ops).map(|op| op.expect("the router encodes operations"));
     let outcomes: Vec<_> = ops.map(|op| state.apply(op)).collect();
     assert_eq!(outcomes.len(), asked.count as usize);
-    Response::new(outcomes)
+    command::Response::new(outcomes)
 }
 
 fn list(state: &State, body: &Bytes) -> ListPage {

@@ -204,7 +204,6 @@ enum Reading {
 }
 
 /// Reads the changes after `after` from about `bytes_max` bytes of log, or from one larger entry.
-///
 fn read(
     store: &ShardStore,
     entries: &impl Entries,

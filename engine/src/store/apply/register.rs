@@ -300,7 +300,7 @@ impl<'a> ApplyBatch<'a> {
             (
                 Some(suspicion),
                 Label::Applied | Label::Unchanged | Label::Stale | Label::Suspect,
-            ) => self.put_suspect(id, suspicion.into(), noticed),
+            ) => self.put_suspect(id, suspicion, noticed),
         }
     }
 

@@ -17,10 +17,10 @@
 //! - Damage to counted keys stays visible: no write, split or snapshot recomputes their tally.
 
 pub(super) mod audit;
-pub mod check;
-pub mod condemned;
+pub(super) mod check;
+pub(super) mod condemned;
 pub(super) mod cursor;
-pub mod doubt;
+pub(super) mod doubt;
 pub(super) mod ledger;
 
 use platbook_protocol::planted::repair::RepairBug;

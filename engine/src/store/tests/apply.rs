@@ -148,10 +148,9 @@ fn a_move_is_unsettled_until_it_is_settled() {
 fn a_held_body_stays_until_settled_or_superseded() {
     let mut f = Fixture::new();
     let hold = |message, frame| {
-        let id = "A";
         let admission = admission(message);
         let admission = Admission { keep_body: true, ..admission };
-        Operation::Admit(Submission::new(id, admission, Some(Body { summary: b"s", frame })))
+        Operation::Admit(Submission::new("A", admission, Some(Body { summary: b"s", frame })))
     };
     let held = |f: &Fixture| {
         let list = f.shard.unsettled(TimeMs(u64::MAX), None, 10, usize::MAX).unwrap();
@@ -178,11 +177,9 @@ fn a_held_body_stays_until_settled_or_superseded() {
 #[test]
 fn a_rejected_message_creates_no_register() {
     let mut f = Fixture::new();
-    let id = "A";
     let admission = admission(upsert(ZIP_A, NOW, b"one"));
-    let body = None;
     let admission = Admission { if_match: Some(Revision(5)), ..admission };
-    let outcome = f.op(NOW, Operation::Admit(Submission::new(id, admission, body)));
+    let outcome = f.op(NOW, Operation::Admit(Submission::new("A", admission, None)));
     let Outcome::Admitted(admitted) = outcome else { panic!("{outcome:?}") };
     assert!(matches!(admitted.decision, Decision::PreconditionFailed { .. }));
     assert_eq!(f.shard.register("A").unwrap(), None);
@@ -274,7 +271,7 @@ fn a_shard_of_another_replica_is_not_opened() {
     fresh.destroy().unwrap();
     let third = store.shard(SHARD, Some(ALL), REPLICA).unwrap();
     let blank = Entry { position: Position { term: 1, index: 0 }, body: EntryBody::Blank };
-    let refused = fresh.apply(&[blank.clone()]).unwrap_err();
+    let refused = fresh.apply(std::slice::from_ref(&blank)).unwrap_err();
     assert!(matches!(refused, StoreError::Destroyed { shard: SHARD }));
     third.apply(&[blank]).unwrap();
 }

@@ -86,12 +86,10 @@ fn collecting_an_expired_register_raises_the_floor() {
     assert_eq!(applied.floor, revision);
     assert_eq!(applied.register_horizon, TimeMs(NOW + 100 * DAY + 1));
 
-    let id = "A";
     let admission = admission(upsert(ZIP_A, NOW, b"one"));
-    let body = None;
     let admitted = |f: &mut Fixture, queued| {
         let admission = Admission { queued_at: TimeMs(queued), ..admission };
-        match f.op(NOW, Operation::Admit(Submission::new(id, admission, body))) {
+        match f.op(NOW, Operation::Admit(Submission::new("A", admission, None))) {
             Outcome::Admitted(admitted) => admitted.decision,
             other => panic!("{other:?}"),
         }

@@ -8,7 +8,7 @@ use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::{NodeId, Slot, Zip};
 
 use crate::harness::Cluster;
-use crate::harness::ops::{admit, now_ms, write_op};
+use crate::harness::ops::{admission, now_ms, write_op};
 
 const FROM: Zip = Zip::Code(*b"98103");
 const TO: Zip = Zip::Code(*b"10001");

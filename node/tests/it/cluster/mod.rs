@@ -4,7 +4,7 @@ mod abandoned;
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, admit, now_ms, write_op};
+use crate::harness::{Cluster, admission, admit, now_ms, write_op};
 use platbook_protocol::command::{Operation, Outcome, Response, Submission};
 use platbook_protocol::coordination::Verdict;
 use platbook_protocol::op::{Body, OpList};

@@ -33,7 +33,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::ops::{admit, now_ms, write_op};
+pub(crate) use self::ops::{admission, admit, now_ms, write_op};
 
 /// How long a test waits for something whose speed it does not check.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);

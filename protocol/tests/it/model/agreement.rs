@@ -126,7 +126,7 @@ impl Listing {
             let Some(done) = self.register.realign(&rows, evidence, &context) else { continue };
             self.is_suspect |= done.remedy == Remedy::Suspect;
             assert!(done.held.is_none_or(|body| self.live().contains(&body)), "{self:?}");
-            if let Some(rest) = Coordination::finishing(&self.register.clone().into_released()) {
+            if let Some(rest) = Coordination::finishing(&self.register) {
                 self.run(rest, self.register.held);
             }
         }

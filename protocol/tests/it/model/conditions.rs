@@ -175,7 +175,7 @@ impl World {
     /// Advances the reload (0) or the sweeper (1), and returns whether it was running.
     fn step_other(&mut self, config: &Config, other: usize) -> bool {
         if other == 1 && self.register.held && !std::mem::replace(&mut self.has_swept, true) {
-            self.others[1] = Coordination::finishing(&self.register.clone().into_released());
+            self.others[1] = Coordination::finishing(&self.register);
         }
         let Some(mut coordination) = self.others[other].take() else { return false };
         self.advance(config, &mut coordination);
