@@ -62,7 +62,7 @@ class Packages(unittest.TestCase):
 
     def test_a_dependency_of_tests_changes_no_program_and_no_dependant(self) -> None:
         self.assertEqual(selected("node/src/lib.rs"), {"node", "platbook", "harness"})
-        self.assertEqual(select(["chaos-tests/src/wait.rs"], PACKAGES, SOURCES).programs, {})
+        self.assertEqual(select(["chaos-tests/src/beside.rs"], PACKAGES, SOURCES).programs, {})
 
     def test_a_file_belongs_to_the_innermost_package(self) -> None:
         self.assertEqual(selected("client/tls/src/lib.rs"), {"tls"})

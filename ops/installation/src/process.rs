@@ -14,7 +14,7 @@ use crate::{Error, wait};
 
 /// The environment variable that passes the parent's id to a `platbook` process, so that the kernel
 /// terminates it when the parent exits.
-pub(crate) const PARENT: &str = "PLATBOOK_PARENT";
+pub const PARENT: &str = "PLATBOOK_PARENT";
 /// Number of log lines included in an error.
 const TAIL_LINES: usize = 15;
 
@@ -78,7 +78,7 @@ impl Process {
     }
 
     /// Returns the settings that the process was started with.
-    pub(crate) fn program(&self) -> &Program {
+    pub fn program(&self) -> &Program {
         &self.program
     }
 

@@ -1,9 +1,9 @@
-//! The error type of the test harness.
+//! The error type of local installations and their checks.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// An error from managing or checking a test cluster.
+/// An error from managing or checking a local installation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The program did not start.
