@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::links::proxy::Proxy;
 use crate::links::{Endpoint, Links};
+use crate::operator::Queue;
 use crate::process::{PARENT, Process, Program};
 use crate::{Error, http, wait};
 
@@ -129,6 +130,11 @@ impl Cluster {
     /// URL of the queue.
     pub fn queue_url(&self) -> String {
         queue_url(&self.feed_address)
+    }
+
+    /// Returns a client of the queue.
+    pub fn queue(&self) -> Queue {
+        Queue::new(&self.feed_address, self.queue_url())
     }
 
     /// Waits until every process is ready. Fails immediately on a process that has exited.

@@ -32,7 +32,6 @@ pub mod history;
 pub mod links;
 pub mod load;
 pub mod members;
-pub mod operator;
 pub mod ordering;
 pub mod quantiles;
 pub mod redelivery;
@@ -47,3 +46,4 @@ pub mod upgrade;
 
 pub use cluster::{Cluster, Layout};
 pub use platbook_installation::{Error, Process, Program, Scrape, http, process, scrape, wait};
+pub use platbook_provider as operator;

@@ -75,7 +75,7 @@ pub async fn run(
     let keys = shard_keys(&status, 1, "chaos")?;
     let load = Load::start(&cluster.router_address, keys, plan.pause).await?;
     let mut rng = Chance::new(plan.seed, "restart");
-    let queue = Queue::of(cluster);
+    let queue = cluster.queue();
     let share = messages.remaining().div_ceil(plan.rounds.max(1) as usize).max(2);
     let mut report = Report {
         sent: 0,

@@ -190,7 +190,7 @@ impl Rehearsal {
 
     /// Resumes ingestion, repairs the loss, and verifies the replicas and a new backup.
     async fn reconcile(&mut self, destroyed_at: Instant) -> Result<(), Error> {
-        let queue = Queue::of(&self.cluster);
+        let queue = self.cluster.queue();
         queue.send(&[self.provider.add("QUEUED", LATER_ZIP)]).await?;
         self.cluster.ingest.start_again()?;
         wait::until("the queue is empty", STEP_TIMEOUT, async || match queue.left().await {

@@ -41,7 +41,7 @@ impl FeedTask {
         let stop = Arc::new(AtomicBool::new(false));
         let rate = (feed.messages.remaining() as f64 / length.as_secs_f64().max(1.0)).min(RATE_MAX);
         let every = Duration::from_secs_f64(BATCH_MAX as f64 / rate.max(1.0));
-        let (queue, stopped) = (Queue::of(cluster), Arc::clone(&stop));
+        let (queue, stopped) = (cluster.queue(), Arc::clone(&stop));
         let task = tokio::spawn(send(queue, feed.messages, every, stopped));
         FeedTask { stop, task, dir: feed.dir, zips: feed.zips }
     }
@@ -59,7 +59,7 @@ impl FeedTask {
             what: "the feed".to_string(),
             reason: panic.to_string(),
         })??;
-        restart::drain(cluster, &Queue::of(cluster)).await?;
+        restart::drain(cluster, &cluster.queue()).await?;
         let compared = restart::compare(cluster, &self.dir, &self.zips, sent).await?;
         Ok(format!(
             "feed: {sent} messages; {} listings in {} ZIPs match byte for byte, {} in quarantine",

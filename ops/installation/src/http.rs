@@ -115,7 +115,8 @@ impl Connection {
         self.send(Method::DELETE, path, headers, Bytes::new()).await
     }
 
-    pub(crate) async fn send(
+    /// Sends a request.
+    pub async fn send(
         &mut self,
         method: Method,
         path: &str,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use platbook_chaos_tests::Cluster;
-use platbook_chaos_tests::operator::{Market, Queue, now_ms};
+use platbook_chaos_tests::operator::{Market, now_ms};
 
 use crate::output;
 use crate::screen::Screen;
@@ -24,7 +24,7 @@ pub(super) async fn serve(
 ) -> anyhow::Result<()> {
     output::line(&format!("to test failover, stop a node: kill -9 {}", cluster.nodes[0].pid()))?;
     output::line("sending new listings, price cuts and closings; serving until Ctrl-C")?;
-    let queue = Queue::of(&cluster);
+    let queue = cluster.queue();
     let mut down_since = BTreeMap::new();
     let mut unsent: Option<String> = None;
     loop {

@@ -96,7 +96,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let layout =
         Layout { tls: Some(keys.path().to_owned()), ..layout(&args, dir.path(), &journal)? };
     let mut cluster = Cluster::start(&layout).await?;
-    let queue = Queue::of(&cluster);
+    let queue = cluster.queue();
     let router = cluster.router_address.clone();
     screen.say(&format!("ready after {:.1} s; data and logs: {}", seconds(from), dir.describe()));
     screen.say(&format!("the store is serving HTTP and HTTPS at {router}"));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::service::naive::{Listing, Search};
 use crate::service::{Service, client};
 use platbook_chaos_tests::beside::store;
-use platbook_chaos_tests::operator::{Messages, Queue, Sales, now_ms};
+use platbook_chaos_tests::operator::{Messages, Sales, now_ms};
 use platbook_chaos_tests::wait::TIMEOUT;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_client::changes::{ChangeOp, Event};
@@ -23,7 +23,7 @@ const ZIPS: [&str; 6] = ["98103", "98115", "98117", "98052", "98034", "98006"];
 async fn fill(cluster: &Cluster) {
     let sales = Sales::built_in().expect("the built-in sales are valid");
     let mut messages = Messages::new(sales, 7, SALES);
-    let queue = Queue::of(cluster);
+    let queue = cluster.queue();
     loop {
         let batch = messages.batch(now_ms(), 10);
         if batch.is_empty() {

@@ -1,9 +1,8 @@
 //! A minimal SQS client that sends messages and reads the queue depth. It does not use the AWS SDK,
 //! so it cannot share a bug with the ingester.
 
+use platbook_installation::{Error, http};
 use serde_json::{Value, json};
-
-use crate::{Cluster, Error, http};
 
 /// Maximum number of messages per request.
 pub const BATCH_MAX: usize = 10;
@@ -17,9 +16,9 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Creates a client for the cluster's queue.
-    pub fn of(cluster: &Cluster) -> Queue {
-        Queue { address: cluster.feed_address.clone(), url: cluster.queue_url() }
+    /// Creates a client for the queue at `url` on the server at `address`.
+    pub fn new(address: &str, url: String) -> Queue {
+        Queue { address: address.to_string(), url }
     }
 
     /// Sends up to [`BATCH_MAX`] messages.

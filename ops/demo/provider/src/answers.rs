@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use platbook_installation::{Error, http};
 use serde_json::Value;
 
 use super::oracle::{self, Expected};
-use crate::{Error, http};
 
 /// The placeholder ZIP for listings without a valid postal code.
 const UNKNOWN: &str = "unknown";

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use platbook_installation::Error;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::calendar;
-use crate::Error;
 
 /// Maximum tolerated skew between the provider's and the queue's clocks. Matches the node's
 /// default.

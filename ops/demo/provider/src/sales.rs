@@ -5,8 +5,7 @@ use std::io::Read;
 use std::path::Path;
 
 use flate2::read::GzDecoder;
-
-use crate::Error;
+use platbook_installation::Error;
 
 /// One sale as recorded by the county.
 #[derive(Clone, Debug)]
@@ -50,9 +49,9 @@ pub struct Sales {
 }
 
 /// The data's sources and licences.
-pub const SOURCES: &str = platbook_demo_data::SOURCES;
-const SALES: &[u8] = platbook_demo_data::SALES;
-const CITIES: &str = platbook_demo_data::CITIES;
+pub const SOURCES: &str = include_str!("../../data/SOURCES.md");
+const SALES: &[u8] = include_bytes!("../../data/king-county-sales.csv.gz");
+const CITIES: &str = include_str!("../../data/king-county-cities.csv");
 
 impl Sales {
     /// Loads the sales embedded in the binary.
