@@ -25,7 +25,7 @@ UNNAMED: Mapping[str, tuple[str, ...]] = {
     "chaos-tests/system/tests/it/quick_start.rs": ("docs/quickstart.md",),
     "chaos-tests/system/tests/it/repairs.rs": ("*.rs",),
     "chaos-tests/system/tests/it/transcripts.rs": (),
-    "chaos-tests/system/tests/python/chart.py": ("ops/cli/src/setup/permissions.json",),
+    "chaos-tests/system/tests/python/chart.py": ("ops/installation/launch/src/setup/permissions.json",),
     "chaos-tests/system/tests/python/shell_examples.py": (),
     "services/console/tests/it/access/scan.rs": ("*/src/*.rs",),
     "services/warehouse/tests/it/imports/statistics.rs": ("chaos-tests/system/tests/stored/*.tar.gz",),

@@ -38,7 +38,7 @@ done
 put "$pages/platbook.bash" usr/share/bash-completion/completions/platbook
 put "$pages/_platbook" usr/share/zsh/vendor-completions/_platbook
 put "$pages/platbook.fish" usr/share/fish/vendor_completions.d/platbook.fish
-put "$here/../cli/src/setup/platbook@.service" usr/lib/systemd/system/platbook@.service
+put "$here/../installation/launch/src/setup/platbook@.service" usr/lib/systemd/system/platbook@.service
 put "$here/platbook.service" usr/lib/systemd/system/platbook.service
 put "$here/platbook.toml" etc/platbook/platbook.toml
 

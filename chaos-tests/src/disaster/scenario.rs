@@ -6,7 +6,6 @@ use super::provider::{self, Loss, Provider, QUIET_ZIP};
 use super::shell::{Shell, expect_exit, file_error};
 use super::sinks::{Sinks, put};
 use crate::cluster::{free_addresses, ready};
-use crate::operator::queue::Queue;
 use crate::{Cluster, Error, Layout, Process, wait};
 
 /// Timeout for the recovered cluster to react.

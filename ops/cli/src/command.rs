@@ -2,13 +2,14 @@
 
 use clap::{Parser, Subcommand};
 use platbook_bulk::{export, load, reconcile};
+use platbook_launch::{certs, serve, setup, siblings};
 use platbook_program::settings::{self, Invocation};
 use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    certs, changes, chaos, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
-    logging, plan, program, serve, servers, setup, shutdown, traces, version, zip,
+    changes, chaos, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
+    logging, plan, program, servers, shutdown, traces, version, zip,
 };
 
 /// A replicated store for real-estate listings.
@@ -242,15 +243,17 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let _tracing = server.map(|server| traces::start(cli.traces, server)).transpose()?;
     match command {
         Command::Dev(args) => shutdown::serve(|stop| dev::run(args, cli.settings.config, stop)),
-        Command::Serve(args) => serve::run(&args, cli.settings.config.as_deref()),
+        Command::Serve(args) => {
+            serve::run(&args, cli.settings.config.as_deref(), &version::release())
+        }
         Command::Node(args) => servers::run_node(*args, &file),
         Command::Router(config) => servers::run_router(*config, &file),
         Command::Ingest(config) => servers::run_ingest(*config, &file),
         Command::Feed(args) => servers::run_feed(args),
         Command::Load(args) => shutdown::serve(|stop| load::run(args, stop)),
         Command::Export(args) => once(export::run(args)),
-        Command::Backup(args) => program::run(program::BACKUP, args),
-        Command::Restore(args) => program::run(program::RESTORE, args),
+        Command::Backup(args) => program::run(siblings::BACKUP, args),
+        Command::Restore(args) => program::run(siblings::RESTORE, args),
         Command::Reconcile(args) => once(reconcile::run(args)),
         Command::Zip(args) => once(zip::run(args)),
         Command::Get(args) => once(listings::run_get(args)),
@@ -272,15 +275,15 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Version(args) => version::run(&args),
         Command::Help(args) => help::run(&args),
         Command::Completions(args) => help::print_completions(&args),
-        Command::Warehouse(args) => program::run(program::WAREHOUSE, args),
-        Command::Sql(args) => program::run(program::SQL, args),
-        Command::Search(args) => program::run(program::SEARCH, args),
-        Command::Comps(args) => program::run(program::COMPS, args),
-        Command::Alerts(args) => program::run(program::ALERTS, args),
-        Command::Console(args) => program::run(program::CONSOLE, args),
-        Command::Kafka(args) => program::run(program::KAFKA, args),
-        Command::Pull(args) => program::run(program::PULL, args),
-        Command::Bench(args) => program::run(program::BENCH, args),
+        Command::Warehouse(args) => program::run(siblings::WAREHOUSE, args),
+        Command::Sql(args) => program::run(siblings::SQL, args),
+        Command::Search(args) => program::run(siblings::SEARCH, args),
+        Command::Comps(args) => program::run(siblings::COMPS, args),
+        Command::Alerts(args) => program::run(siblings::ALERTS, args),
+        Command::Console(args) => program::run(siblings::CONSOLE, args),
+        Command::Kafka(args) => program::run(siblings::KAFKA, args),
+        Command::Pull(args) => program::run(siblings::PULL, args),
+        Command::Bench(args) => program::run(siblings::BENCH, args),
         Command::Chaos(args) => interruptible(chaos::run(args), true),
         Command::Demo(args) => interruptible(demo::run(args), false),
     }

@@ -14,6 +14,8 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use platbook_ingest::IngestConfig;
+use platbook_launch::certs;
+use platbook_launch::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Plan, Service, Services};
 use platbook_node::NodeConfig;
 use platbook_queue::ServeConfig;
 use platbook_router::Config as RouterConfig;
@@ -24,8 +26,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Plan, Service, Services};
-use crate::{certs, output, servers};
+use crate::{output, servers};
 
 /// The maximum time to wait for each component to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,8 +6,8 @@ use platbook_client::status::Explanation;
 use platbook_client::{ClientFlags, ListingId};
 use platbook_health::{CopyQuery, Explained, ServiceCopy};
 use platbook_http::SecretUrl;
+use platbook_launch::probe::{Prober, Target};
 
-use crate::doctor::probe::{Prober, Target};
 use crate::output::{self, Format};
 
 /// Arguments of `platbook explain`.

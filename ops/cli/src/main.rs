@@ -5,7 +5,6 @@
 //! `load`, `reconcile` and `export`. Configuration, logging, progress and output formats come from
 //! [`platbook_program`].
 
-mod certs;
 mod changes;
 mod chaos;
 mod cluster;
@@ -29,11 +28,7 @@ mod recover;
 mod repair_clock;
 mod republish;
 mod sales;
-mod serve;
 mod servers;
-mod services;
-mod setup;
-mod supervisor;
 mod traces;
 mod version;
 mod zip;
@@ -73,7 +68,7 @@ fn is_usage(error: &anyhow::Error) -> bool {
     use platbook_server::ListenError;
     use platbook_server::trace::CollectorError;
     matches!(error.downcast_ref(), Some(CollectorError::Address(_)))
-        || error.is::<serve::InvalidSettings>()
+        || error.is::<platbook_launch::serve::InvalidSettings>()
         || error.is::<platbook_listing::MappingError>()
         || matches!(error.downcast_ref(), Some(NodeError::OtherNode { .. }))
         || matches!(error.downcast_ref(), Some(NodeError::Config(_) | NodeError::Access(_)))

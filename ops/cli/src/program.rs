@@ -8,48 +8,9 @@ use std::process::Command;
 use anyhow::anyhow;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory};
-use platbook_program::sibling;
+use platbook_launch::siblings::Sibling;
 
 use crate::command::Cli;
-
-/// A program that belongs to this installation.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Program {
-    /// The command as the user types it.
-    pub(crate) command: &'static str,
-    /// The file name of the executable.
-    pub(crate) name: &'static str,
-    /// The directory of its package in a checkout.
-    pub(crate) package: &'static str,
-}
-
-pub(crate) const BENCH: Program =
-    Program { command: "platbook bench", name: "platbook-bench", package: "chaos-tests/bench" };
-pub(crate) const WAREHOUSE: Program = Program {
-    command: "platbook warehouse",
-    name: "platbook-warehouse",
-    package: "services/warehouse",
-};
-pub(crate) const SQL: Program =
-    Program { command: "platbook sql", name: "platbook-sql", package: "services/sql" };
-pub(crate) const BACKUP: Program =
-    Program { command: "platbook backup", name: "platbook-backup", package: "services/backup" };
-pub(crate) const RESTORE: Program =
-    Program { command: "platbook restore", name: "platbook-restore", package: "services/backup" };
-pub(crate) const SEARCH: Program =
-    Program { command: "platbook search", name: "platbook-search", package: "services/search" };
-pub(crate) const COMPS: Program =
-    Program { command: "platbook comps", name: "platbook-comps", package: "services/comps" };
-pub(crate) const ALERTS: Program =
-    Program { command: "platbook alerts", name: "platbook-alerts", package: "services/alerts" };
-pub(crate) const CONSOLE: Program =
-    Program { command: "platbook console", name: "platbook-console", package: "services/console" };
-
-pub(crate) const KAFKA: Program =
-    Program { command: "platbook kafka", name: "platbook-kafka", package: "services/kafka" };
-
-pub(crate) const PULL: Program =
-    Program { command: "platbook pull", name: "platbook-pull", package: "ingest/pull" };
 
 /// Arguments forwarded to the program.
 #[derive(Debug, clap::Args)]
@@ -72,16 +33,15 @@ impl ProgramArgs {
 
 /// Replaces this process with the program, which then owns the terminal, signals and exit code.
 /// Returns only if that fails.
-pub(crate) fn run(program: Program, args: ProgramArgs) -> anyhow::Result<()> {
-    let Program { command, name, package } = program;
-    let program = sibling::find(name, package)?;
+pub(crate) fn run(sibling: Sibling, args: ProgramArgs) -> anyhow::Result<()> {
+    let program = sibling.find()?;
     let given = Cli::command().try_get_matches_from(std::env::args_os())?;
     // Programs accept flags only after their subcommand.
     let leading = args.words.iter().take_while(|word| !word.as_encoded_bytes().starts_with(b"-"));
     let (subcommand, rest) = args.words.split_at(leading.count());
     let error = Command::new(&program)
         // Make help and errors show the command that the user typed.
-        .arg0(command)
+        .arg0(sibling.name.replace('-', " "))
         .args(subcommand)
         .args(global_flags(&given))
         .args(rest)

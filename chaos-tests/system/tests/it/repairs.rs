@@ -81,8 +81,7 @@ fn every_suggested_command_parses_and_is_listed_with_its_test() {
             && !path.contains("/examples/")
     };
     let mut unlisted = BTreeSet::new();
-    // The names of programs are not messages.
-    for (path, text) in files.iter().filter(|(path, _)| path != "ops/cli/src/program.rs") {
+    for (path, text) in &files {
         if is_product(path) {
             unlisted.extend(commands(text).into_iter().map(|command| (path.clone(), command)));
         }

@@ -170,7 +170,7 @@ fn the_manual_lists_the_permissions_that_setup_and_the_chart_grant() {
         listed.extend(cells[1].iter().map(|name| (name.clone(), cells[2].clone())));
     }
     for table in [
-        "../../ops/cli/src/setup/permissions.json",
+        "../../ops/installation/launch/src/setup/permissions.json",
         "../../ops/helm/platbook/files/permissions.json",
     ] {
         let granted: BTreeMap<String, Vec<String>> = serde_json::from_str(&read(table)).unwrap();

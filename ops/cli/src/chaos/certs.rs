@@ -6,9 +6,9 @@ use std::time::Instant;
 use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::certs::{self, HttpsResults, Plan, Report, Step};
 use platbook_client::Client;
+use platbook_launch::certs::Keys;
 
 use super::{ClusterArgs, progress};
-use crate::certs::Installation;
 use crate::output;
 
 /// Number of write and read pairs per HTTPS connection.
@@ -28,7 +28,7 @@ pub(crate) struct CertsArgs {
 /// Runs the scenario and prints its results.
 pub(crate) async fn run(args: CertsArgs) -> anyhow::Result<()> {
     let mut scratch = args.cluster.scratch()?;
-    let mut keys = Installation::new(usize::from(args.cluster.nodes))?;
+    let mut keys = Keys::new(usize::from(args.cluster.nodes))?;
     let mut layout = args.cluster.layout(&scratch, Vec::new(), None)?;
     layout.tls = Some(keys.path().to_owned());
     let cluster = Cluster::start(&layout).await?;

@@ -2,9 +2,9 @@
 
 use platbook_chaos_tests::load::{Outcome, Tally};
 use platbook_chaos_tests::{Cluster, encrypt};
+use platbook_launch::certs::Keys;
 
 use super::{ClusterArgs, progress};
-use crate::certs::Installation;
 use crate::output;
 
 /// Enable and then disable TLS in a running cluster.
@@ -17,7 +17,7 @@ pub(crate) struct EncryptArgs {
 /// Runs the scenario and prints its results.
 pub(crate) async fn run(args: EncryptArgs) -> anyhow::Result<()> {
     let mut scratch = args.cluster.scratch()?;
-    let keys = Installation::new(usize::from(args.cluster.nodes))?;
+    let keys = Keys::new(usize::from(args.cluster.nodes))?;
     let layout = args.cluster.layout(&scratch, Vec::new(), None)?;
     let mut cluster = Cluster::start(&layout).await?;
     let ended =

@@ -6,9 +6,8 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use platbook_program::screen::Screen;
 use tokio::process::{Child, Command};
-
-use crate::screen::Screen;
 
 /// The variable in which `make demo` passes the command that builds the services.
 const COMMAND_VARIABLE: &str = "PLATBOOK_BUILD_SERVICES";

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::operator::{Market, now_ms};
-
-use crate::output;
-use crate::screen::Screen;
-use crate::services::Services;
+use platbook_launch::services::Services;
+use platbook_program::output;
+use platbook_program::screen::Screen;
 
 /// How often the processes are checked, and the market is asked for an event.
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);

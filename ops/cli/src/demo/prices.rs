@@ -9,15 +9,13 @@ use std::process::{Output, Stdio};
 use anyhow::{Context, ensure};
 use platbook_chaos_tests::operator::Expected;
 use platbook_chaos_tests::operator::medians::{self, Medians};
+use platbook_launch::siblings::{SQL, WAREHOUSE};
+use platbook_program::output;
 use platbook_program::parent;
-use platbook_program::sibling;
+use platbook_program::screen::Screen;
 use platbook_program::table::{self, Column};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
-
-use crate::output;
-use crate::program::{SQL, WAREHOUSE};
-use crate::screen::Screen;
 
 const ZIPS: [&str; 3] = ["98052", "98103", "98115"];
 const MONTHS_SHOWN: usize = 12;
@@ -43,8 +41,7 @@ pub(super) async fn show(
     is_interactive: bool,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
-    let find = |program: crate::program::Program| sibling::find(program.name, program.package);
-    let (warehouse, sql) = match (find(WAREHOUSE), find(SQL)) {
+    let (warehouse, sql) = match (WAREHOUSE.find(), SQL.find()) {
         (Ok(warehouse), Ok(sql)) => (warehouse, sql),
         (Err(missing), _) | (_, Err(missing)) => {
             screen.say(&format!("skipping monthly prices: {missing}"));

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use platbook_chaos_tests::Scrape;
+use platbook_launch::services::Services;
+use platbook_program::screen::Screen;
 use tokio::time::Instant;
-
-use crate::screen::Screen;
-use crate::services::Services;
 
 /// A wait fails once nothing has changed for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);

@@ -10,16 +10,16 @@ use platbook_chaos_tests::operator::queue::BATCH_MAX;
 use platbook_chaos_tests::operator::sales::SOURCES;
 use platbook_chaos_tests::operator::{Messages, Queue, now_ms};
 use platbook_chaos_tests::{Cluster, Layout, Scrape};
+use platbook_launch::certs::Keys;
+use platbook_launch::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Service, Services};
+use platbook_program::output;
+use platbook_program::scratch::Scratch;
+use platbook_program::screen::Screen;
 
 use super::build::Build;
 use super::progress::Steps;
 use super::{live, prices, tour};
-use crate::certs::Installation;
-use crate::output;
 use crate::sales::SalesArgs;
-use crate::scratch::Scratch;
-use crate::screen::Screen;
-use crate::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Service, Services};
 
 const NODES: usize = 3;
 /// The number of steps that the demo announces, not counting the wait for a build.
@@ -92,7 +92,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let parts = format!("{NODES} nodes, a router, a feed and an ingester");
     steps.next(&mut screen, &format!("starting {parts} on loopback, with TLS between them"));
     let from = Instant::now();
-    let keys = Installation::new(NODES)?;
+    let keys = Keys::new(NODES)?;
     let layout =
         Layout { tls: Some(keys.path().to_owned()), ..layout(&args, dir.path(), &journal)? };
     let mut cluster = Cluster::start(&layout).await?;

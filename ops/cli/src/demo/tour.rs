@@ -8,14 +8,13 @@ use anyhow::{Context, ensure};
 use platbook_chaos_tests::http;
 use platbook_chaos_tests::operator::{now_ms, timestamp};
 use platbook_client::Client;
-use platbook_program::sibling;
+use platbook_launch::services::{Plan, Service, Services};
+use platbook_launch::siblings::{COMPS, SQL};
+use platbook_program::output;
+use platbook_program::screen::Screen;
 use serde_json::{Value, json};
 
 use super::{prices, progress};
-use crate::output;
-use crate::program::{COMPS, SQL};
-use crate::screen::Screen;
-use crate::services::{Plan, Service, Services};
 
 const WORD: &str = "garden";
 const ZIP: &str = "98103";
@@ -77,7 +76,7 @@ async fn follow_price_cut(
     output::line(&format!("email to console@localhost: {subject}"))?;
     if let Some(console) = &url(services, Service::Console)
         && services.place(Service::Warehouse).is_some()
-        && sibling::find(SQL.name, SQL.package).is_ok()
+        && SQL.find().is_ok()
     {
         let history = async || has_history(console, id).await;
         progress::until("the console shows the price history", services, screen, history).await?;
@@ -96,7 +95,7 @@ async fn print_opportunities(services: &mut Services, screen: &mut Screen) -> an
         is_done.then_some(()).ok_or_else(|| status.to_string())
     })
     .await?;
-    let program = sibling::find(COMPS.name, COMPS.package)?;
+    let program = COMPS.find()?;
     let args = ["opportunities", "--comps", comps, "--limit", "5", "-o", "table"];
     output::line("\ntop opportunities")?;
     output::text(&prices::run(program, &args, "").await?)?;

@@ -6,7 +6,6 @@
 
 pub(crate) mod bundle;
 mod feed;
-pub(crate) mod probe;
 mod redaction;
 mod report;
 mod survey;

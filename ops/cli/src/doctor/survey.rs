@@ -11,10 +11,10 @@ use platbook_client::admin::{Admin, Page};
 use platbook_client::status::{ClusterStatus, GroupSummary};
 use platbook_client::{ClientFlags, Error, TimeMs};
 use platbook_health::{Backups, Process};
+use platbook_launch::probe::{Probed, Prober, Target};
 use platbook_server::Clock;
 
 use super::InstallationArgs;
-use super::probe::{Probed, Prober, Target};
 
 /// Leaves the router time to give up on a node, and to report the others.
 const STORE_DEADLINE: Duration = Duration::from_secs(6);

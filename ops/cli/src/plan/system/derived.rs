@@ -7,7 +7,7 @@ use super::{HOUR_SECONDS, MONTH_DAYS, System, cores};
 
 /// The default of the warehouse's `--derived-retention-hours`, and that of a new server.
 pub(crate) const RETENTION_HOURS: u32 = 168;
-pub(crate) const SERVER_RETENTION_HOURS: u32 = crate::serve::DERIVED_RETENTION_HOURS;
+pub(crate) const SERVER_RETENTION_HOURS: u32 = platbook_launch::serve::DERIVED_RETENTION_HOURS;
 /// Expired files are deleted seven times within the retention, and at most hourly.
 const VACUUMS_PER_RETENTION: f64 = 7.0;
 /// The private state keeps a replaced file for two hours, and until the next hourly vacuum.

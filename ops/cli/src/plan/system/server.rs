@@ -2,6 +2,7 @@
 //!
 //! The unit costs are those of a cluster. PostgreSQL's stand in for the embedded database.
 
+use platbook_launch::serve::memory::{CACHE_DIVISOR, DEFAULT_MIB, NODE_DIVISOR};
 use platbook_node::default_log_bytes;
 use serde::Serialize;
 
@@ -9,7 +10,6 @@ use super::alerts::{LOG_DAYS, SMTP_CONNECTIONS_MAX};
 use super::limits::{Limit, ranked};
 use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, MONTH_DAYS, System, needed, rounded};
 use crate::plan::model::{Bottleneck, COPIES, MEMORY_PER_LISTING, UTILIZATION, Workload};
-use crate::serve::memory::{CACHE_DIVISOR, DEFAULT_MIB, NODE_DIVISOR};
 
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_024.0 * MIB;

@@ -22,16 +22,18 @@ const SQL_PORT: u16 = 5433;
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
 /// A process to examine.
-pub(crate) struct Target {
-    pub(crate) name: String,
-    pub(super) endpoint: Endpoint,
+pub struct Target {
+    /// The name by which reports refer to it.
+    pub name: String,
+    /// Its address.
+    pub endpoint: Endpoint,
     /// The address of a server that speaks PostgreSQL's protocol instead of HTTP.
     sql_address: Option<String>,
 }
 
 impl Target {
     /// Parses `NAME=URL`. Errors omit the text, which may contain a password.
-    pub(crate) fn parse(pair: &str) -> anyhow::Result<Target> {
+    pub fn parse(pair: &str) -> anyhow::Result<Target> {
         // The name becomes a file name in a bundle.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
         let (name, url) = pair
@@ -48,28 +50,31 @@ impl Target {
         Ok(Target { name: name.to_string(), endpoint, sql_address })
     }
 
-    pub(super) fn runs(&self, command: &str) -> bool {
+    /// Returns whether the process runs the subcommand `command`, to judge by its name.
+    pub fn runs(&self, command: &str) -> bool {
         self.name.split('-').next() == Some(command)
     }
 }
 
 /// The responses of a process.
-pub(super) struct Probed {
-    pub(super) process: Process,
+pub struct Probed {
+    /// Its metrics and readiness.
+    pub process: Process,
     /// The samples of its metrics page.
-    pub(super) samples: String,
+    pub samples: String,
     /// How far its clock is ahead of this host's.
-    pub(super) ahead_seconds: Option<i64>,
+    pub ahead_seconds: Option<i64>,
 }
 
 /// An HTTP client with the administrator's credentials.
-pub(crate) struct Prober {
+pub struct Prober {
     http: Client,
     token: Option<String>,
 }
 
 impl Prober {
-    pub(crate) fn new(flags: &ClientFlags) -> anyhow::Result<Prober> {
+    /// Reads the credentials that `flags` name.
+    pub fn new(flags: &ClientFlags) -> anyhow::Result<Prober> {
         let http = match &flags.tls {
             Some(source) => {
                 let identity = Identity::open(source.clone(), IdentityUsage::Client)?;
@@ -83,7 +88,8 @@ impl Prober {
         Ok(Prober { http, token: token.transpose()? })
     }
 
-    pub(super) async fn probe(&self, target: &Target) -> Probed {
+    /// Requests the metrics and readiness of `target`.
+    pub async fn probe(&self, target: &Target) -> Probed {
         if let Some(address) = &target.sql_address {
             // The server has no metrics, and an empty page would be taken for a wrong URL.
             let metrics = greet_sql(address).await.map(|()| Scrape::parse("platbook_up 1"));
@@ -105,11 +111,7 @@ impl Prober {
 
     /// Sends the token only to a process that asks for credentials, because one that does not know
     /// the issuer would reject it. The token never crosses a network in plaintext.
-    pub(crate) async fn get(
-        &self,
-        target: &Target,
-        path: &str,
-    ) -> Result<Response<Bytes>, ScrapeError> {
+    pub async fn get(&self, target: &Target, path: &str) -> Result<Response<Bytes>, ScrapeError> {
         let request = || target.endpoint.request(Method::GET, path);
         let is_private = request().uri_ref().is_some_and(|uri| {
             uri.scheme_str() == Some("https") || uri.host().is_some_and(is_loopback)

@@ -9,13 +9,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use platbook_program::output;
 use platbook_protocol::level::Level;
 use serde::{Deserialize, Serialize};
 
 use super::directory;
 use super::installation::{Installation, stdout_of};
 use crate::certs::files;
-use crate::{output, version};
 
 pub(super) const FILE: &str = "release.json";
 /// The commands that docs/releases asks for once the services run. A directory records how
@@ -29,7 +29,7 @@ const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// A step can cost as much as a reload.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 /// A week of replaced files can outgrow the disk of one server.
-pub(crate) const DERIVED_RETENTION_HOURS: u32 = 24;
+pub const DERIVED_RETENTION_HOURS: u32 = 24;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -64,14 +64,17 @@ impl Record {
 }
 
 /// Returns the retention of the derived tables with which the server was created, if any.
-pub(super) fn derived_retention_hours(dir: &Path, is_new: bool) -> Result<Option<u32>> {
-    Ok(Record::of(dir, &version::release(), is_new)?.derived_retention_hours)
+pub(super) fn derived_retention_hours(
+    dir: &Path,
+    release: &str,
+    is_new: bool,
+) -> Result<Option<u32>> {
+    Ok(Record::of(dir, release, is_new)?.derived_retention_hours)
 }
 
 /// Does what must precede the start of any process.
-pub(super) fn begin(installation: &Installation) -> Result<()> {
-    let release = version::release();
-    match switch(&installation.dir, &release, installation.is_new)? {
+pub(super) fn begin(installation: &Installation, release: &str) -> Result<()> {
+    match switch(&installation.dir, release, installation.is_new)? {
         Some(previous) => output::line(&format!("Changing from release {previous} to {release}.")),
         None => Ok(()),
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use platbook_program::output;
 use tokio::time::{sleep, timeout};
 
 use super::installation::Installation;
-use crate::output;
 
 const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -11,10 +11,11 @@ use super::installation::Installation;
 use crate::setup::{Service, set};
 
 /// The node gets one of this many parts of the budget.
-pub(crate) const NODE_DIVISOR: i64 = 4;
+pub const NODE_DIVISOR: i64 = 4;
 /// The same for the router's cache of ZIPs.
-pub(crate) const CACHE_DIVISOR: i64 = 32;
-pub(crate) const DEFAULT_MIB: u32 = 4_096;
+pub const CACHE_DIVISOR: i64 = 32;
+/// The budget of a server that sets none.
+pub const DEFAULT_MIB: u32 = 4_096;
 pub(super) const MIB_MIN: u32 = 2_048;
 pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Lets an ingester hold a few batches of the largest messages.

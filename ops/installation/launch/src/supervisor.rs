@@ -27,7 +27,7 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 const LAST_LINE_BYTES_MAX: u64 = 4 << 10;
 
 /// The running processes. Dropping this kills them, which every program survives.
-pub(crate) struct Supervisor {
+pub struct Supervisor {
     logs: PathBuf,
     /// In the order of their start. A stage depends only on earlier ones.
     stages: Vec<Vec<Process>>,
@@ -54,20 +54,17 @@ enum State {
 
 impl Supervisor {
     /// Creates a supervisor whose processes write to `NAME.log` in the directory `logs`.
-    pub(crate) fn new(logs: &Path) -> Supervisor {
+    pub fn new(logs: &Path) -> Supervisor {
         Supervisor { logs: logs.to_owned(), stages: Vec::new(), may_start: Box::new(|_| true) }
     }
 
     /// Asks `condition` before every start and restart. A refused process keeps waiting.
-    pub(crate) fn start_only_if(
-        &mut self,
-        condition: impl Fn(&str) -> bool + Send + Sync + 'static,
-    ) {
+    pub fn start_only_if(&mut self, condition: impl Fn(&str) -> bool + Send + Sync + 'static) {
         self.may_start = Box::new(condition);
     }
 
     /// Starts named processes, which will stop together and before all earlier ones.
-    pub(crate) fn start(&mut self, commands: Vec<(String, Command)>) -> Result<()> {
+    pub fn start(&mut self, commands: Vec<(String, Command)>) -> Result<()> {
         let mut stage = Vec::new();
         for (name, mut command) in commands {
             let log = self.logs.join(format!("{name}.log"));
@@ -84,12 +81,12 @@ impl Supervisor {
     }
 
     /// Restarts the processes that are due, and returns what has happened since the last call.
-    pub(crate) fn poll(&mut self) -> Vec<String> {
+    pub fn poll(&mut self) -> Vec<String> {
         self.stages.iter_mut().flatten().filter_map(|one| one.poll(&self.may_start)).collect()
     }
 
     /// Supervises the processes until `work` is complete, and logs their exits.
-    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
             self.poll().iter().for_each(|news| tracing::warn!("{news}"));
@@ -100,7 +97,7 @@ impl Supervisor {
     }
 
     /// Fails with the last reason if the process has exited `times` times in quick succession.
-    pub(crate) fn check(&self, name: &str, times: u32) -> Result<()> {
+    pub fn check(&self, name: &str, times: u32) -> Result<()> {
         match self.stages.iter().flatten().find(|one| one.name == name && one.failures >= times) {
             Some(process) => bail!("{} (see {})", process.last_failure, process.log.display()),
             None => Ok(()),
@@ -108,13 +105,13 @@ impl Supervisor {
     }
 
     /// Returns the name and ID of each running process.
-    pub(crate) fn running(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub fn running(&self) -> impl Iterator<Item = (&str, u32)> {
         self.stages.iter().flatten().filter_map(|one| Some((one.name.as_str(), one.id()?)))
     }
 
     /// Stops the stages in reverse order, so that each drains while its dependencies still run. A
     /// process that takes longer than `grace` is killed.
-    pub(crate) async fn stop(mut self, grace: Duration) {
+    pub async fn stop(mut self, grace: Duration) {
         while let Some(stage) = self.stages.pop() {
             for id in stage.iter().filter_map(Process::id) {
                 // The ID cannot have been reused, because the child has not been reaped.
@@ -226,7 +223,7 @@ fn last_line(log: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use platbook_chaos_tests::wait;
+    use platbook_installation::wait;
 
     use super::*;
 

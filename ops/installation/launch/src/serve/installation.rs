@@ -6,7 +6,8 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use platbook_client::ClientFlags;
-use platbook_program::{parent, sibling};
+use platbook_program::parent;
+use platbook_program::screen::Screen;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use toml::{Table, Value};
@@ -14,7 +15,6 @@ use toml::{Table, Value};
 use super::ports::{self, Ports};
 use super::settings::{self, InvalidSettings, Settings};
 use super::{programs, upgrade};
-use crate::screen::Screen;
 use crate::setup::{HOST, Service};
 
 /// The default name of the source in `[pull]`. It is stored in the listings, so it cannot change.
@@ -84,6 +84,7 @@ impl Installation {
         dir: &Path,
         flags: &Settings,
         config: Option<&Path>,
+        release: &str,
     ) -> Result<Installation> {
         let (settings, file) = settings::read(dir, flags, config).context(InvalidSettings)?;
         let mut own = Installation::new(dir, settings, file).context(InvalidSettings)?;
@@ -95,10 +96,10 @@ impl Installation {
         );
         for program in programs::SERVICES {
             if own.processes.iter().any(|one| program.name.ends_with(one.service.name())) {
-                sibling::find(program.name, program.package)?;
+                program.find()?;
             }
         }
-        own.derived_retention_hours = upgrade::derived_retention_hours(dir, own.is_new)?;
+        own.derived_retention_hours = upgrade::derived_retention_hours(dir, release, own.is_new)?;
         let names: Vec<&str> = own.processes.iter().map(|one| one.name.as_str()).collect();
         own.ports = ports::assign(dir, &names, own.settings.listen().port(), own.is_new).await?;
         Ok(own)

@@ -1,12 +1,12 @@
 //! `platbook certs`: a file-based certificate authority (CA) for clusters without their own PKI.
 //!
 //! [`authority`] holds the signing key and [`leaf`] issues certificates, whose SPIFFE IDs encode
-//! the holder's role. [`files`] writes them, [`show`] inspects them, and [`installation`]
+//! the holder's role. [`files`] writes them, [`show`] inspects them, and [`keys`]
 //! provisions a complete local cluster.
 
 mod authority;
 pub(crate) mod files;
-mod installation;
+mod keys;
 mod leaf;
 mod provisioner;
 mod renewal;
@@ -16,16 +16,16 @@ use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use platbook_program::output;
+use platbook_program::screen::Screen;
 use platbook_server::access::{OWN_AUDIENCE, OWN_ISSUER, crypto};
 use platbook_server::{Clock, Grant};
 use platbook_tls::{Pem, Role};
 
 use self::authority::Authority;
-pub(crate) use self::installation::Installation;
+pub use self::keys::Keys;
 pub(crate) use self::provisioner::{Provisioner, ProvisionerArgs};
 use self::renewal::Bundle;
-use crate::output;
-use crate::screen::Screen;
 
 /// The lifetime of a CA certificate.
 const AUTHORITY_DAYS: u32 = 3_650;
@@ -35,7 +35,7 @@ const TOKEN_HOURS: u32 = 12;
 
 /// Arguments of `platbook certs`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CertsArgs {
+pub struct CertsArgs {
     #[command(subcommand)]
     action: CertsAction,
 }
@@ -128,7 +128,7 @@ struct ShowArgs {
 }
 
 /// Runs `platbook certs`.
-pub(crate) fn run(args: CertsArgs) -> anyhow::Result<()> {
+pub fn run(args: CertsArgs) -> anyhow::Result<()> {
     let now = now();
     match args.action {
         CertsAction::Init(args) => init(&args, now),
@@ -240,25 +240,25 @@ impl PassphraseArgs {
 }
 
 /// An in-memory CA that lasts only as long as the process.
-pub(crate) struct Temporary {
+pub struct Temporary {
     authority: Authority,
     now: u64,
 }
 
 impl Temporary {
     /// Generates a CA.
-    pub(crate) fn new() -> anyhow::Result<Temporary> {
+    pub fn new() -> anyhow::Result<Temporary> {
         let now = now();
         Ok(Temporary { authority: Authority::new("platbook", now)?, now })
     }
 
     /// Issues a certificate and key for a local process.
-    pub(crate) fn issue(&self, role: Role, name: &str) -> anyhow::Result<Pem> {
+    pub fn issue(&self, role: Role, name: &str) -> anyhow::Result<Pem> {
         leaf::issue(&self.authority, role, name, &[], (self.now, LEAF_DAYS))
     }
 
     /// Returns the CA certificate in PEM format.
-    pub(crate) fn certificate(&self) -> &str {
+    pub fn certificate(&self) -> &str {
         &self.authority.bundle
     }
 }

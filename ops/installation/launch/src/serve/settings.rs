@@ -24,7 +24,7 @@ const RESERVED_KEYS: &str = "access advertise at auth bearer_file data database 
 
 /// Marks an error that a restart cannot fix.
 #[derive(Debug)]
-pub(crate) struct InvalidSettings;
+pub struct InvalidSettings;
 
 impl fmt::Display for InvalidSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

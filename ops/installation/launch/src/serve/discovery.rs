@@ -11,11 +11,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use platbook_program::screen::Screen;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::installation::GENERATION_VARIABLE;
 use super::{backup, directory, environment};
-use crate::screen::Screen;
 
 /// Names the data directory, for the server and its clients alike.
 pub(super) const VARIABLE: &str = "PLATBOOK_SERVE_DATA";
@@ -64,7 +64,7 @@ pub(crate) fn find() -> Result<Option<PathBuf>> {
 
 /// Replaces this process with one that is configured for the server, if there is one and the
 /// command names no other. `changes_files` says that it may write to the history or the backup.
-pub(crate) fn connect(changes_files: bool) -> Result<()> {
+pub fn connect(changes_files: bool) -> Result<()> {
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
     if is_explicit(&words, |name| std::env::var_os(name).is_some()) {
         return Ok(());

@@ -12,42 +12,42 @@ const MEMORY: &str = "/dev/shm";
 
 /// A temporary directory with a subdirectory per process (`node-1`, `router` and so on), removed on
 /// drop.
-pub(crate) struct Installation {
+pub struct Keys {
     dir: tempfile::TempDir,
     nodes: usize,
     /// The trusted CAs, oldest first. The last one signs new certificates.
     authorities: Vec<Authority>,
 }
 
-impl Installation {
+impl Keys {
     /// Issues certificates for `nodes` nodes, a router, an ingester and an administrator.
-    pub(crate) fn new(nodes: usize) -> anyhow::Result<Installation> {
+    pub fn new(nodes: usize) -> anyhow::Result<Keys> {
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("platbook-keys-");
         let dir = builder.tempdir_in(MEMORY).or_else(|_| builder.tempdir())?;
         let authorities = vec![Authority::new("platbook", now())?];
-        let made = Installation { dir, nodes, authorities };
+        let made = Keys { dir, nodes, authorities };
         made.issue()?;
         Ok(made)
     }
 
     /// Returns the parent of the per-process directories.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.dir.path()
     }
 
     /// Returns the path of the CA bundle for clients.
-    pub(crate) fn authority(&self) -> PathBuf {
+    pub fn authority(&self) -> PathBuf {
         self.path().join("operator").join("ca.crt")
     }
 
     /// Returns the number of trusted CAs.
-    pub(crate) fn trusted(&self) -> usize {
+    pub fn trusted(&self) -> usize {
         self.authorities.len()
     }
 
     /// Creates a CA and adds it to every trust bundle.
-    pub(crate) fn add_authority(&mut self) -> anyhow::Result<()> {
+    pub fn add_authority(&mut self) -> anyhow::Result<()> {
         self.authorities.push(Authority::new("platbook", now())?);
         for (_, dir) in self.processes() {
             files::replace(&self.path().join(dir), &[("ca.crt", self.bundle().as_bytes(), 0o644)])?;
@@ -56,7 +56,7 @@ impl Installation {
     }
 
     /// Reissues every certificate from the newest CA.
-    pub(crate) fn issue(&self) -> anyhow::Result<()> {
+    pub fn issue(&self) -> anyhow::Result<()> {
         let newest = self.authorities.last().expect("there is always at least one CA");
         for (role, name) in self.processes() {
             let mut pem = leaf::issue(newest, role, &name, &[], (now(), LEAF_DAYS))?;
@@ -67,7 +67,7 @@ impl Installation {
     }
 
     /// Removes all but the newest CA from every trust bundle.
-    pub(crate) fn drop_old_authorities(&mut self) -> anyhow::Result<()> {
+    pub fn drop_old_authorities(&mut self) -> anyhow::Result<()> {
         self.authorities.drain(..self.authorities.len() - 1);
         for (_, dir) in self.processes() {
             files::replace(&self.path().join(dir), &[("ca.crt", self.bundle().as_bytes(), 0o644)])?;

@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use platbook_program::output;
 use platbook_program::run::EXIT_USAGE;
 use tokio::time::{sleep, timeout};
 use toml::Table;
 
 use super::installation::Installation;
 use super::settings::{self, InvalidSettings};
-use crate::doctor::probe::{Prober, Target};
-use crate::output;
+use crate::probe::{Prober, Target};
 
 /// Each probe has a shorter limit of its own.
 const PROBE_MAX: Duration = Duration::from_secs(60);

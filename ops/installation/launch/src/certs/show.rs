@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use platbook_program::output::{self, Format};
 use platbook_program::table::{self, Column, number, text};
 use platbook_server::access::RevocationId;
 use platbook_tls::Certificate;
 use serde_json::{Value, json};
 
 use super::files;
-use crate::output::{self, Format};
 
 const SECONDS_PER_DAY: i64 = 24 * 3_600;
 const COLUMNS: [Column; 6] = [

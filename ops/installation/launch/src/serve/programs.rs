@@ -11,14 +11,13 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
-use platbook_program::sibling;
 use tokio::time::{sleep, timeout};
 
 use super::environment::Variables;
-use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, Program, SEARCH, SQL, WAREHOUSE};
+use crate::siblings::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, Sibling, WAREHOUSE};
 
 /// The services that are separate executables.
-pub(super) const SERVICES: [Program; 8] =
+pub(super) const SERVICES: [Sibling; 8] =
     [ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE];
 /// An installation is taken to be complete once no program has changed for this time.
 const QUIET: Duration = Duration::from_secs(2);
@@ -53,7 +52,7 @@ pub(super) struct Programs {
 impl Programs {
     pub(super) fn find() -> Result<Programs> {
         let own = std::env::current_exe().context("cannot locate this program")?;
-        let services = SERVICES.iter().filter_map(|one| sibling::find(one.name, one.package).ok());
+        let services = SERVICES.iter().filter_map(|one| one.find().ok());
         Ok(Programs::at(own, services))
     }
 

@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use platbook_program::output;
 use platbook_tls::Role;
 use toml::{Table, Value};
 
@@ -40,7 +41,6 @@ pub(crate) use self::service::Service;
 use self::site::Site;
 use self::state::State;
 use crate::certs::{Provisioner, ProvisionerArgs, files};
-use crate::output;
 
 const HEADER: &str = "# Generated. Change the description of the hosts instead of this file.\n";
 /// The command, table and identity of a restore.
@@ -50,7 +50,7 @@ const MEMBER_FILE: &str = "member.toml";
 
 /// Arguments of `platbook setup`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct SetupArgs {
+pub struct SetupArgs {
     /// TOML description of the hosts and their services, with a line such as
     /// `"10.0.0.1" = { node = 1, run = ["router", "search"] }` for each in the table `[hosts]`.
     /// docs/reference/setup.md describes every key
@@ -107,7 +107,7 @@ fn open(args: &SetupArgs) -> Result<(String, Site, PathBuf, State)> {
 }
 
 /// Runs `platbook setup`.
-pub(crate) fn run(args: &SetupArgs) -> Result<()> {
+pub fn run(args: &SetupArgs) -> Result<()> {
     let (text, site, out, mut state) = open(args)?;
     let previous = state.previous.as_ref().map(|record| record.formation.clone());
     let formation = formation::decide(previous.as_ref(), state.progress, &request(&site, args))?;

@@ -10,14 +10,14 @@
 mod backup;
 mod description;
 mod directory;
-pub(crate) mod discovery;
+pub mod discovery;
 mod environment;
 mod generated;
 mod handover;
 mod https;
 mod installation;
 mod invitation;
-pub(crate) mod memory;
+pub mod memory;
 mod ports;
 mod programs;
 mod settings;
@@ -30,6 +30,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Result;
+use platbook_program::{output, shutdown};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -37,12 +38,11 @@ use self::backup::restore::{self, RestoreArgs};
 use self::directory::Directory;
 use self::installation::{Installation, Stage};
 use self::programs::Programs;
-pub(crate) use self::settings::InvalidSettings;
+pub use self::settings::InvalidSettings;
 use self::settings::Settings;
-pub(crate) use self::upgrade::DERIVED_RETENTION_HOURS;
-use crate::doctor::probe::{Prober, Target};
+pub use self::upgrade::DERIVED_RETENTION_HOURS;
+use crate::probe::{Prober, Target};
 use crate::supervisor::Supervisor;
-use crate::{output, shutdown};
 
 /// Each server exits by itself within ten seconds of the signal.
 const STAGE_STOP_MAX: Duration = Duration::from_secs(11);
@@ -56,7 +56,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Arguments of `platbook serve`.
 #[derive(clap::Args, Debug)]
-pub(crate) struct ServeArgs {
+pub struct ServeArgs {
     /// Directory for all data, logs and credentials. The settings are saved there as `serve.toml`,
     /// and apply to later starts
     #[arg(long, value_name = "DIR", env = discovery::VARIABLE, default_value = "platbook-server")]
@@ -70,8 +70,8 @@ pub(crate) struct ServeArgs {
     restore: RestoreArgs,
 }
 
-/// Runs `platbook serve` until a signal arrives.
-pub(crate) fn run(args: &ServeArgs, config: Option<&Path>) -> Result<()> {
+/// Runs `platbook serve` until a signal arrives. `release` names this build in the data directory.
+pub fn run(args: &ServeArgs, config: Option<&Path>, release: &str) -> Result<()> {
     let programs = Programs::find()?;
     match environment::missing(&args.data) {
         Ok(variables) if variables.is_empty() => {}
@@ -88,7 +88,7 @@ pub(crate) fn run(args: &ServeArgs, config: Option<&Path>) -> Result<()> {
         // A signal cancels this token too.
         let interrupt = stop.child_token();
         supervisor.start_only_if(is_unchanged(programs.clone(), interrupt.clone()));
-        let serving = serve(args, config, directory.path(), &mut supervisor);
+        let serving = serve(args, config, release, directory.path(), &mut supervisor);
         let ended = interrupt.run_until_cancelled(Box::pin(serving)).await;
         supervisor.stop(STAGE_STOP_MAX).await;
         if ended.is_none() && stop.run_until_cancelled(programs.settle()).await.is_some() {
@@ -118,12 +118,13 @@ fn is_unchanged(
 async fn serve(
     args: &ServeArgs,
     config: Option<&Path>,
+    release: &str,
     dir: &Path,
     supervisor: &mut Supervisor,
 ) -> Result<()> {
     handover::refuse_adopted(dir)?;
     let flags = restore::prepare(dir, &args.restore, &args.settings).await?;
-    let mut installation = Installation::open(dir, &flags, config).await?;
+    let mut installation = Installation::open(dir, &flags, config, release).await?;
     installation.generation = backup::generation(dir)?;
     // This also checks the settings, which must be valid before the history moves.
     generated::write(&installation)?;
@@ -137,7 +138,7 @@ async fn serve(
     let installation = &installation;
     // Settings that were refused above must not replace those of the last start.
     settings::save(dir, &installation.file)?;
-    upgrade::begin(installation)?;
+    upgrade::begin(installation, release)?;
 
     supervisor.start(installation.commands(Stage::Node))?;
     wait_for(installation, supervisor, "node").await?;

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ValueEnum;
-use platbook_program::sibling;
+use platbook_program::output;
 use tokio::process::Command;
 
-use crate::output;
-use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, Program, SEARCH, WAREHOUSE};
 use crate::serve::discovery;
+use crate::siblings::{ALERTS, BACKUP, COMPS, CONSOLE, SEARCH, Sibling, WAREHOUSE};
 use crate::supervisor::Supervisor;
 
 /// A service that consumes the change stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Service {
+#[allow(missing_docs, reason = "comments on variants would become help")]
+pub enum Service {
     Search,
     Alerts,
     Warehouse,
@@ -39,7 +39,7 @@ impl Service {
         Service::Console,
     ];
 
-    fn program(self) -> Program {
+    fn program(self) -> Sibling {
         match self {
             Service::Search => SEARCH,
             Service::Alerts => ALERTS,
@@ -75,9 +75,9 @@ impl Service {
 }
 
 /// The router's port from which the services' default ports follow.
-pub(crate) const DEFAULT_BASE_PORT: u16 = 8080;
+pub const DEFAULT_BASE_PORT: u16 = 8080;
 /// The router's address, at which commands look for it by default.
-pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
+pub const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 /// Leaves the store time to stop too, within the ten seconds that a command has after a signal.
 const STOP_MAX: Duration = Duration::from_secs(3);
 
@@ -86,11 +86,12 @@ const OFFERED_TILES: (&str, &str) =
     ("PLATBOOK_CONSOLE_OFFER_TILES", "https://tile.openstreetmap.org/{z}/{x}/{y}.png");
 
 /// The running services. Dropping this kills them; each resumes from its checkpoint on restart.
-pub(crate) struct Services {
-    pub(crate) supervisor: Supervisor,
+pub struct Services {
+    /// Restarts them, as long as it is polled.
+    pub supervisor: Supervisor,
     running: Vec<Running>,
     /// The reason a service was skipped, if any was.
-    pub(crate) missing: Option<String>,
+    pub missing: Option<String>,
 }
 
 struct Running {
@@ -102,27 +103,28 @@ struct Running {
 }
 
 /// Options for starting the services.
-pub(crate) struct Plan<'a> {
+pub struct Plan<'a> {
     /// The router's address, as `host:port`.
-    pub(crate) router: &'a str,
+    pub router: &'a str,
     /// The ingester's metrics address, for the console's operations page.
-    pub(crate) ingest: &'a str,
+    pub ingest: &'a str,
     /// The directory for service data and logs.
-    pub(crate) dir: &'a Path,
-    pub(crate) without: &'a [Service],
+    pub dir: &'a Path,
+    /// The services to omit.
+    pub without: &'a [Service],
     /// The number of seconds for which the alerts service coalesces changes to a listing.
-    pub(crate) wait: Option<u64>,
+    pub wait: Option<u64>,
     /// The configuration file, which holds the field mapping.
-    pub(crate) config: Option<&'a Path>,
+    pub config: Option<&'a Path>,
     /// The services prefer the ports just above this one.
-    pub(crate) base_port: u16,
+    pub base_port: u16,
     /// A line for the top of the console's pages.
-    pub(crate) notice: Option<&'a str>,
+    pub notice: Option<&'a str>,
 }
 
 impl Services {
     /// Starts every installed service that `plan` does not exclude.
-    pub(crate) fn start(plan: &Plan<'_>) -> anyhow::Result<Services> {
+    pub fn start(plan: &Plan<'_>) -> anyhow::Result<Services> {
         let supervisor = Supervisor::new(plan.dir);
         let mut services = Services { supervisor, running: Vec::new(), missing: None };
         // Services refer to each other, so all addresses are chosen before any service starts.
@@ -133,7 +135,7 @@ impl Services {
                 continue;
             }
             let program = service.program();
-            match sibling::find(program.name, program.package) {
+            match program.find() {
                 Ok(path) => {
                     programs.push((service, path));
                     let port = service.port_offset().and_then(|by| plan.base_port.checked_add(by));
@@ -192,29 +194,29 @@ impl Services {
     }
 
     /// Returns an error with the last log line if a service has exited.
-    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
+    pub fn check(&mut self) -> anyhow::Result<()> {
         self.supervisor.poll();
         self.running.iter().try_for_each(|one| self.supervisor.check(one.service.name(), 1))
     }
 
     /// Lets the services drain, for which the store must still run.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.supervisor.stop(STOP_MAX).await;
     }
 
     /// Returns a service's URL or directory; `None` if it does not run.
-    pub(crate) fn place(&self, service: Service) -> Option<&str> {
+    pub fn place(&self, service: Service) -> Option<&str> {
         let running = self.running.iter().find(|running| running.service == service);
         running.map(|running| running.place.as_str())
     }
 
     /// Returns the address at which each running service serves its metrics.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+    pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.running.iter().map(|running| running.address.as_str())
     }
 
     /// Prints the variables that point commands at these services, the router and the ingester.
-    pub(crate) fn print_variables(&self, router: &str, ingest: &str) -> anyhow::Result<()> {
+    pub fn print_variables(&self, router: &str, ingest: &str) -> anyhow::Result<()> {
         output::line("For `doctor` and `explain` to check these services:")?;
         output::line(&format!("    export PLATBOOK_MONITOR={}", self.monitor(ingest)))?;
         if !matches!(discovery::find(), Ok(None)) {
@@ -243,7 +245,7 @@ impl Services {
     }
 
     /// Returns one line per service with its name and its URL or directory.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         self.running
             .iter()
             .map(|Running { service, place, .. }| format!("{:<10} {place}", service.name()))

@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use platbook_program::output;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -15,7 +16,6 @@ use super::config::{edit_strings, merge, set};
 use super::service::Service;
 use super::site::{Site, is_bucket};
 use crate::certs::files;
-use crate::output;
 
 /// The ID of a server's node.
 pub(super) const NODE: NonZeroU32 = NonZeroU32::MIN;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use platbook_parser::parse_time;
+use platbook_program::output;
 use serde::Deserialize;
 
 use super::files::{self, Bundle};
 use super::record::{self, GENERATION, Record, Restore};
-use crate::output;
 use crate::serve::installation::{Installation, bare_command, stdout_of};
 use crate::serve::settings::{self, InvalidSettings, Settings};
 
