@@ -196,6 +196,7 @@ record-tests: ## Record each test's CPU time and programs from the last runs (TI
 	@python3 ops/ci/records.py $(TIERS)
 
 test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests (needs root)
+	@$(BUILD) $(PACKED)
 	@ops/ci/privileged.sh $(PRIVILEGED)
 
 test-model: setup ## Model-check large configurations of the write protocol (slow)
@@ -266,7 +267,8 @@ cluster-failover: setup build-dist ## Kill each pod of that cluster under load, 
 
 ##@ Fault tests
 
-chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CHAOS_FOR=2m)
+chaos: setup ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CHAOS_FOR=2m)
+	@$(BUILD) --bin platbook --bin platbook-chaos
 	@platbook="$(CARGO_TARGET_DIR)/debug/platbook"; \
 	    "$$platbook" chaos restart --rounds $(ROUNDS) --seed $(SEED); \
 	    for by in kill pause partition; do \
@@ -306,6 +308,7 @@ fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...)
 
 bite: setup ## Inject known bugs and show which check detects each
 	@$(BUILD) $(SIM_TARGET) --quiet
+	@$(BUILD) --bin platbook --bin platbook-chaos
 	@chaos-tests/bite.sh "$(SIM)"
 
 ##@ Tests against other systems

@@ -8,7 +8,7 @@ use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    changes, chaos, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
+    changes, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
     logging, plan, program, servers, shutdown, traces, version, zip,
 };
 
@@ -131,8 +131,7 @@ pub(crate) enum Command {
     #[command(after_help = examples(&["suspects list", "suspects clear --all --yes"]))]
     Suspects(lists::SuspectsArgs),
     /// Inject faults into a cluster and check its guarantees
-    #[command(after_help = examples(&["chaos failover --kills 5", "chaos run --for 2m"]))]
-    Chaos(chaos::ChaosArgs),
+    Chaos(program::ProgramArgs),
     /// Prepare the certificates, configuration and systemd units of an installation
     #[command(after_help = examples(&["setup site.toml --out site"]))]
     Setup(setup::SetupArgs),
@@ -284,7 +283,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Kafka(args) => program::run(siblings::KAFKA, args),
         Command::Pull(args) => program::run(siblings::PULL, args),
         Command::Bench(args) => program::run(siblings::BENCH, args),
-        Command::Chaos(args) => interruptible(chaos::run(args), true),
+        Command::Chaos(args) => program::run(siblings::CHAOS, args),
         Command::Demo(args) => interruptible(demo::run(args), false),
     }
 }

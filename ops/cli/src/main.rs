@@ -6,7 +6,6 @@
 //! [`platbook_program`].
 
 mod changes;
-mod chaos;
 mod cluster;
 mod command;
 mod compare_rows;
@@ -27,7 +26,6 @@ mod program;
 mod recover;
 mod repair_clock;
 mod republish;
-mod sales;
 mod servers;
 mod traces;
 mod version;

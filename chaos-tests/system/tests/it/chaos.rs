@@ -205,25 +205,3 @@ async fn a_paused_node_resumes_although_the_run_is_killed() {
     cluster.ready().await.expect("all serve");
     cluster.stop().await.expect("no node has crashed");
 }
-
-#[test]
-fn unknown_faults_are_rejected_before_anything_starts() {
-    let output = Command::new(crate::platbook_path())
-        .args(["chaos", "run", "--faults", "kill,rain"])
-        .output();
-    let output = output.expect("the binary runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("unknown fault `rain`"), "{said}");
-    assert!(output.stdout.is_empty(), "nothing was started");
-}
-
-#[test]
-fn too_few_sales_for_the_rounds_are_refused_before_anything_is_started() {
-    let output = Command::new(crate::platbook_path())
-        .args(["chaos", "restart", "--rounds", "100000"])
-        .output()
-        .expect("the binary runs");
-    assert_eq!(output.status.code(), Some(1));
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.contains("100000 rounds need"), "{stderr}");
-}

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use platbook_chaos_tests::operator::SalesArgs;
 use platbook_chaos_tests::operator::answers::{self, Compared};
 use platbook_chaos_tests::operator::queue::BATCH_MAX;
 use platbook_chaos_tests::operator::sales::SOURCES;
@@ -19,7 +20,6 @@ use platbook_program::screen::Screen;
 use super::build::Build;
 use super::progress::Steps;
 use super::{live, prices, tour};
-use crate::sales::SalesArgs;
 
 const NODES: usize = 3;
 /// The number of steps that the demo announces, not counting the wait for a build.

@@ -5,6 +5,7 @@
 //! router's responses. [`medians`] computes the expected price history.
 
 pub mod answers;
+mod args;
 mod calendar;
 mod chance;
 mod listing;
@@ -18,6 +19,7 @@ pub mod queue;
 pub mod sales;
 mod story;
 
+pub use args::SalesArgs;
 pub use calendar::timestamp;
 pub use chance::Chance;
 pub use market::Market;

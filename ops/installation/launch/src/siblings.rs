@@ -26,6 +26,8 @@ pub const ALERTS: Sibling = Sibling { name: "platbook-alerts", package: "service
 pub const BACKUP: Sibling = Sibling { name: "platbook-backup", package: "services/backup" };
 /// The program of `platbook bench`.
 pub const BENCH: Sibling = Sibling { name: "platbook-bench", package: "chaos-tests/bench" };
+/// The program of `platbook chaos`.
+pub const CHAOS: Sibling = Sibling { name: "platbook-chaos", package: "chaos-tests/cli" };
 /// The program of `platbook comps`.
 pub const COMPS: Sibling = Sibling { name: "platbook-comps", package: "services/comps" };
 /// The program of `platbook console`.

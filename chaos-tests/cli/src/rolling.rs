@@ -2,9 +2,9 @@
 
 use platbook_chaos_tests::load::Outcome;
 use platbook_chaos_tests::rolling::{self, Plan};
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Restart the nodes one at a time.
 #[derive(Debug, clap::Args)]

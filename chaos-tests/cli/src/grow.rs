@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use platbook_chaos_tests::grow::{self, Plan};
 use platbook_chaos_tests::load::Outcome;
+use platbook_program::output;
 
-use super::{ClusterArgs, duration, progress};
-use crate::output;
+use crate::{ClusterArgs, duration, progress};
 
 /// Add and remove nodes.
 #[derive(Debug, clap::Args)]

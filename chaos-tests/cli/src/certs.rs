@@ -7,9 +7,9 @@ use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::certs::{self, HttpsResults, Plan, Report, Step};
 use platbook_client::Client;
 use platbook_launch::certs::Keys;
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Number of write and read pairs per HTTPS connection.
 const CALLS_PER_CONNECTION: usize = 50;

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use platbook_chaos_tests::operator::Messages;
+use platbook_chaos_tests::operator::SalesArgs;
 use platbook_chaos_tests::restart;
 use platbook_chaos_tests::run::packets::enter_own_network;
 use platbook_chaos_tests::run::{
     self, ExistingCluster, Fault, Feed, ManagedCluster, Plan, Report, Target, page,
 };
 use platbook_chaos_tests::undo::Watchdog;
+use platbook_program::output;
+use platbook_program::scratch::Scratch;
 
-use super::{ClusterArgs, duration, progress};
-use crate::output;
-use crate::sales::SalesArgs;
-use crate::scratch::Scratch;
+use crate::{ClusterArgs, duration, progress};
 
 /// The smallest log that a node accepts.
 const TINY_LOG: [&str; 2] = ["--log-segment-bytes=8388608", "--log-bytes-max=8388608"];
@@ -65,14 +65,16 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<()> {
         ensure!(is_alone, "the fault `{fault}` excludes other faults, --running and --report");
         ensure!(!args.tiny_log, "the fault `{fault}` writes too little for --tiny-log");
         if fault == "redelivery" {
-            return Box::pin(super::redelivery::run(&args.cluster, args.length)).await;
+            return Box::pin(crate::redelivery::run(&args.cluster, args.length)).await;
         }
-        return Box::pin(super::rewind::run(&args.cluster, args.length)).await;
+        return Box::pin(crate::rewind::run(&args.cluster, args.length)).await;
     }
     let faults = Fault::parse_list(&args.faults).map_err(anyhow::Error::msg)?;
-    let binary = std::env::current_exe().context("cannot locate the current executable")?;
+    let binary = crate::platbook()?;
     if args.router.is_none() && faults.iter().any(|fault| fault.needs_network()) {
-        enter_own_network(&binary);
+        enter_own_network(
+            &std::env::current_exe().context("cannot locate the current executable")?,
+        );
     }
     let watchdog = Watchdog::start(&binary)?;
     let mut scratch = args.cluster.scratch()?;

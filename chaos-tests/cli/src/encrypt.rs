@@ -3,9 +3,9 @@
 use platbook_chaos_tests::load::{Outcome, Tally};
 use platbook_chaos_tests::{Cluster, encrypt};
 use platbook_launch::certs::Keys;
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Enable and then disable TLS in a running cluster.
 #[derive(Debug, clap::Args)]

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use anyhow::Context;
 use platbook_chaos_tests::load::Outcome;
 use platbook_chaos_tests::upgrade::{self, Plan};
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Upgrade a cluster from an earlier release.
 #[derive(Debug, clap::Args)]

@@ -3,11 +3,11 @@
 use anyhow::ensure;
 use platbook_chaos_tests::load::Outcome;
 use platbook_chaos_tests::operator::Messages;
+use platbook_chaos_tests::operator::SalesArgs;
 use platbook_chaos_tests::restart::{self, Plan, Report};
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
-use crate::sales::SalesArgs;
+use crate::{ClusterArgs, progress};
 
 /// With fewer sales per round, the feed would end before the kill.
 const SALES_PER_ROUND_MIN: usize = 50;

@@ -7,10 +7,10 @@ use anyhow::ensure;
 use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::redelivery::{Nodes, Redeliveries};
 use platbook_engine::store::{Store, StoreConfig};
+use platbook_program::output;
 use platbook_protocol::NodeId;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// In so small a store, either check would find the damage before any message arrives.
 const NODE_FLAGS: [&str; 2] = ["--scrub-hours=0", "--compare-seconds=0"];

@@ -6,9 +6,9 @@ use anyhow::ensure;
 use platbook_chaos_tests::Cluster;
 use platbook_chaos_tests::rewind::processes::Processes;
 use platbook_chaos_tests::rewind::{Extent, Rewinds};
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Small log segments keep the copies of the disks small.
 const NODE_FLAGS: [&str; 2] = ["--log-segment-bytes", "8388608"];

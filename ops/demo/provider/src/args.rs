@@ -2,21 +2,21 @@
 
 use std::path::PathBuf;
 
-use platbook_chaos_tests::operator::Sales;
+use platbook_installation::Error;
+
+use crate::Sales;
 
 /// Which sales to replay.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct SalesArgs {
+pub struct SalesArgs {
     /// Read sales from this directory instead of using the built-in data
     #[arg(long, value_name = "DIR")]
     sales: Option<PathBuf>,
 }
 
 impl SalesArgs {
-    pub(crate) fn read(&self) -> anyhow::Result<Sales> {
-        Ok(match &self.sales {
-            Some(dir) => Sales::read(dir)?,
-            None => Sales::built_in()?,
-        })
+    /// Reads the sales.
+    pub fn read(&self) -> Result<Sales, Error> {
+        self.sales.as_deref().map_or_else(Sales::built_in, Sales::read)
     }
 }

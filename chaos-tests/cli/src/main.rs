@@ -1,5 +1,6 @@
-//! `platbook chaos`: starts a cluster on loopback, injects faults, and checks the store's
-//! guarantees. After a violation it prints the seed, keeps the data, and exits with code 1.
+//! The `platbook-chaos` program, which `platbook chaos` runs. It starts a cluster on loopback,
+//! injects faults, and checks the store's guarantees. After a violation it prints the seed, keeps
+//! the data, and exits with code 1.
 
 mod certs;
 mod changes;
@@ -17,19 +18,33 @@ mod upgrade;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
+use clap::Parser;
 use platbook_chaos_tests::links::Links;
 use platbook_chaos_tests::{Cluster, Layout, undo};
-
-use crate::output;
-use crate::scratch::Scratch;
+use platbook_program::logging::{self, LoggingArgs};
+use platbook_program::output;
+use platbook_program::run::{EXIT_FAILURE, EXIT_NOT_FOUND};
+use platbook_program::scratch::Scratch;
+use platbook_program::settings::{Invocation, Scope, SettingsArgs};
+use platbook_program::shutdown::interruptible;
+use platbook_program::sibling::{self, Missing};
 
 /// Maximum number of violations to print. Further ones are only counted.
 const PRINTED_MAX: usize = 20;
+const EXAMPLES: &str =
+    "Examples:\n  platbook chaos failover --kills 5\n  platbook chaos run --for 2m";
 
-/// Injects faults into a new cluster.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ChaosArgs {
+/// Inject faults into a cluster and check its guarantees
+#[derive(Debug, Parser)]
+#[command(name = "platbook-chaos", max_term_width = 100)]
+#[command(disable_help_subcommand = true, arg_required_else_help = true)]
+#[command(after_help = EXAMPLES)]
+struct Cli {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    #[command(flatten)]
+    logging: LoggingArgs,
     #[command(subcommand)]
     action: ChaosAction,
 }
@@ -85,9 +100,24 @@ struct ClusterArgs {
     pause: Duration,
 }
 
-/// `platbook chaos`.
-pub(crate) async fn run(args: ChaosArgs) -> anyhow::Result<()> {
-    match args.action {
+fn main() {
+    let scope = Scope { command: "chaos", ..Scope::default() };
+    let work = |invocation: Invocation<Cli>| {
+        logging::start(&invocation.cli.logging)?;
+        interruptible(act(invocation.cli.action), true)
+    };
+    let exit_code =
+        |error: &anyhow::Error| if error.is::<Missing>() { EXIT_NOT_FOUND } else { EXIT_FAILURE };
+    platbook_program::run::run(scope, work, exit_code)
+}
+
+/// Returns the program under test.
+fn platbook() -> Result<PathBuf, Missing> {
+    sibling::find("platbook", "ops/cli")
+}
+
+async fn act(action: ChaosAction) -> anyhow::Result<()> {
+    match action {
         ChaosAction::Restart(args) => restart::run(args).await,
         ChaosAction::Failover(args) => failover::run(args).await,
         ChaosAction::Rolling(args) => rolling::run(args).await,
@@ -138,7 +168,7 @@ impl ClusterArgs {
             "{nodes} nodes, {shards} shards, seed {seed}; data and logs: {shown}"
         ))?;
         Ok(Layout {
-            binary: std::env::current_exe().context("cannot locate the current executable")?,
+            binary: platbook()?,
             dir: scratch.path().to_owned(),
             nodes: usize::from(nodes),
             shards: Some(shards),
@@ -192,7 +222,15 @@ fn duration(text: &str) -> anyhow::Result<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
+
+    #[test]
+    fn every_flag_follows_the_flag_conventions() {
+        assert_eq!(platbook_program::flags::findings(&Cli::command()), [] as [String; 0]);
+        Cli::command().debug_assert();
+    }
 
     #[test]
     fn durations_accept_units_and_must_be_positive() {

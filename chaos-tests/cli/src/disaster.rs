@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use platbook_chaos_tests::disaster::{self, Plan};
+use platbook_program::output;
 
-use super::{ClusterArgs, duration, progress};
-use crate::output;
+use crate::{ClusterArgs, duration, progress};
 
 /// Rehearse the disaster recovery runbook.
 #[derive(Debug, clap::Args)]

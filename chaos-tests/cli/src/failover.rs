@@ -5,9 +5,9 @@ use std::time::Duration;
 use platbook_chaos_tests::failover::{self, FailureMode, Plan, Report};
 use platbook_chaos_tests::links::Links;
 use platbook_chaos_tests::load::Outcome;
+use platbook_program::output;
 
-use super::{ClusterArgs, duration, progress};
-use crate::output;
+use crate::{ClusterArgs, duration, progress};
 
 /// How a leader is made to fail.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use platbook_chaos_tests::changes::consume;
 use platbook_chaos_tests::changes::run::{self, Plan};
 use platbook_chaos_tests::load::Outcome;
+use platbook_program::output;
 
-use super::{ClusterArgs, progress};
-use crate::output;
+use crate::{ClusterArgs, progress};
 
 /// Kill a change stream consumer repeatedly and check its journal.
 #[derive(Debug, clap::Args)]
