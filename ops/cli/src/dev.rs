@@ -59,9 +59,6 @@ pub(crate) struct DevArgs {
         default_value = DEFAULT_LISTEN
     )]
     listen: SocketAddr,
-    /// Start the services on the ports after this one instead [default: the port of --listen]
-    #[arg(long, value_name = "PORT", env = "PLATBOOK_DEV_BASE_PORT")]
-    base_port: Option<u16>,
     /// Address of the local queue; if the default is taken, it moves with --listen
     #[arg(long, value_name = "ADDR", env = "PLATBOOK_DEV_FEED", default_value = DEFAULT_FEED)]
     feed: SocketAddr,
@@ -138,7 +135,7 @@ fn start_services(args: &DevArgs, config: Option<&Path>, ingest: &str) -> anyhow
         without: &[&args.without[..], &[Service::Backup]].concat(),
         wait: None,
         config,
-        base_port: args.base_port.unwrap_or(args.listen.port()),
+        base_port: args.listen.port(),
         notice: None,
     })?;
     services.lines().try_for_each(|line| output::line(&line))?;

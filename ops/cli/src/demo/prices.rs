@@ -50,8 +50,8 @@ pub(super) async fn show(
     };
     let tables = dir.join("warehouse").display().to_string();
     let router = format!("http://{router}");
-    run(&warehouse, &["--to", &tables, "--until-now", "--router", &router], "").await?;
-    let result = run(&sql, &["--at", &tables, "-o", "csv", QUERY], "").await?;
+    run(&warehouse, &["--warehouse", &tables, "--until-now", "--router", &router], "").await?;
+    let result = run(&sql, &["--warehouse", &tables, "-o", "csv", QUERY], "").await?;
     let found = read(&result).context("parsing the output of platbook sql")?;
     let expected = medians::expected(expected, &ZIPS);
     if found != expected {
@@ -59,7 +59,7 @@ pub(super) async fn show(
         screen.say("the medians differ from the replayed sales; were listings changed since?");
     }
     let expected = found;
-    let script = run(&sql, &["--at", &tables, "--duckdb", QUERY], "").await?;
+    let script = run(&sql, &["--warehouse", &tables, "--duckdb", QUERY], "").await?;
     // DuckDB's progress bar would be mixed into the CSV output.
     let quiet = "SET enable_progress_bar = false";
     let by = match run("duckdb", &["-csv", "-bail", "-cmd", quiet], &script).await {

@@ -301,22 +301,4 @@ impl Costs {
         );
         Ok(costs)
     }
-
-    /// Repeats inputs in the groups where released versions had them, and adds those that the
-    /// model no longer uses.
-    pub(crate) fn add_deprecated(&self, plan: &mut Value) {
-        for (group, name, value) in [
-            ("measured", "alerts_us_per_match", 6.3),
-            ("measured_in_debug_builds", "derivation_us_per_row", 140.0),
-            ("measured_in_debug_builds", "indexer_us", self.indexer_us),
-            ("measured_in_debug_builds", "search_api_us", self.search_api_us),
-            ("assumed", "comps_us_per_change", self.comps_us_per_change),
-            ("assumed", "console_us_per_request", self.console_us_per_request),
-            ("assumed", "embedded_query_us", self.embedded_query_us),
-            ("assumed", "postgresql_us_per_request", self.postgresql_us_per_request),
-            ("assumed", "matches_per_email", 5.0),
-        ] {
-            plan[group][name] = value.into();
-        }
-    }
 }

@@ -196,11 +196,7 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
         (true, Format::Table) => return report::server(&server_plan(args, &cost)?),
         (false, Format::Table) => return report::cluster(&cluster_plan(args, &cost)?),
         (true, _) => serde_json::to_value(server_plan(args, &cost)?)?,
-        (false, _) => {
-            let mut fields = serde_json::to_value(cluster_plan(args, &cost)?)?;
-            cost.add_deprecated(&mut fields);
-            fields
-        }
+        (false, _) => serde_json::to_value(cluster_plan(args, &cost)?)?,
     };
     match format {
         Format::Json => output::line(&serde_json::to_string_pretty(&fields)?),
@@ -339,7 +335,7 @@ fn warehouse_bytes(args: &PlanArgs, workload: &Workload) -> f64 {
 
 fn zip_reads(args: &PlanArgs) -> ZipReads {
     let usual = args.listings.unwrap_or_default() / LISTINGS_PER_ZIP_READ;
-    // In released versions, a rate that the user gives is one of uncompressed reads.
+    // A rate that the user gives is one of uncompressed reads.
     let format = if args.zip_reads.is_some() { ZipFormat::Json } else { ZipFormat::Frames };
     ZipReads {
         format: args.zip_format.unwrap_or(format),

@@ -180,7 +180,8 @@ impl Services {
             Service::Alerts => {
                 command.args(plan.wait.map(|wait| format!("--wait={wait}"))).arg("--data").arg(dir)
             }
-            Service::Warehouse | Service::Backup => command.args(["--every", "5", "--to"]).arg(dir),
+            Service::Warehouse => command.args(["--every", "5", "--warehouse"]).arg(dir),
+            Service::Backup => command.args(["--every", "5", "--to"]).arg(dir),
             Service::Console => {
                 if std::env::var_os(OFFERED_TILES.0).is_none() {
                     command.env(OFFERED_TILES.0, OFFERED_TILES.1);

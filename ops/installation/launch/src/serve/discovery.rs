@@ -108,8 +108,8 @@ pub fn connect(changes_files: bool) -> Result<()> {
 fn is_explicit(words: &[OsString], is_set: impl Fn(&str) -> bool) -> bool {
     let words = words.iter().filter_map(|word| word.to_str()).take_while(|word| *word != "--");
     let flags: Vec<&str> = words.filter_map(|word| word.split('=').next()).collect();
-    // `--at` is the former name of `--warehouse`, and help needs no server.
-    ["--at", "--help", "-h"].iter().any(|flag| flags.contains(flag))
+    // Help needs no server.
+    ["--help", "-h"].iter().any(|flag| flags.contains(flag))
         || EXPLICIT.split(' ').any(|name| {
             flags.contains(&format!("--{name}").as_str())
                 || is_set(&format!("PLATBOOK_{}", name.to_uppercase().replace('-', "_")))
@@ -126,7 +126,7 @@ mod tests {
             ("load router --dry-run", "PLATBOOK_LOG", false),
             ("get -- --router", "", false),
             ("load a --router=http://a", "", true),
-            ("sql --at tables @prices", "", true),
+            ("sql --warehouse tables @prices", "", true),
             ("doctor", "PLATBOOK_BEARER_FILE", true),
             // This also keeps the second run from starting a third.
             ("doctor", "PLATBOOK_CONFIG", true),

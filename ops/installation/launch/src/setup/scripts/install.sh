@@ -79,13 +79,7 @@ create_directories() {
 if ! system test -x /usr/bin/platbook; then
     fail "install the Platbook package on this host first"
 fi
-# An earlier release does not know the key `wait_for`, and would not start with these files.
-if [ -z "$root" ] && ! /usr/bin/platbook ingest --help | grep -q -e --wait-for; then
-    fail "upgrade the Platbook package on this host first"
-fi
 if [ -e takeover.sh ]; then
-    [ -n "$root" ] || /usr/bin/platbook node --help | grep -q -e --readdress ||
-        fail "upgrade the Platbook package on this host first"
     . ./takeover.sh
 fi
 put access.toml "$etc/access.toml" 644 root
