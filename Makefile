@@ -71,7 +71,7 @@ BASELINE ?= $(RELEASE)
 BENCH_PROGRAMS := --bin platbook --bin platbook-bench
 # The output directory of `make package` and `make report`.
 DIST ?= $(PLATBOOK_CACHE)/dist
-# The programs that `make demo` builds once the store is serving.
+# The services that `make serve` needs.
 SERVICES := $(addprefix --bin platbook-,search comps alerts console warehouse sql backup restore)
 # The programs in the package and the image.
 PACKED := $(addprefix --bin ,$(shell cat ops/package/programs.txt))
@@ -161,7 +161,7 @@ build: setup-build ## Build the `platbook` command
 demo: setup-build ## Replay real sales, and build and start the services (ARGS="--once --limit N", ARGS=--help)
 	@echo "demo: compiling the platbook command; the first time, platbook-node alone takes two minutes" >&2
 	@$(BUILD) --bin platbook
-	@export PLATBOOK_BUILD_SERVICES="exec nice $(BUILD) $(SERVICES)"; \
+	@export PLATBOOK_BUILD_SERVICES='exec nice $(BUILD) "$$@"'; \
 	    exec "$(CARGO_TARGET_DIR)/debug/platbook" demo $(ARGS)
 
 serve: setup-build ## Run the whole product for your own listings, in ./platbook-server (ARGS=--help)

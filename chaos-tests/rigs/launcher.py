@@ -19,7 +19,7 @@ TIMERS = {
 
 
 def claimed_ports() -> Iterator[int]:
-    """Yields ports from ranges of a hundred, claimed as by `free_addresses` in chaos-tests/src/cluster.rs."""
+    """Yields ports from ranges of a hundred, claimed as by `free_addresses` in ops/installation/src/ports.rs."""
     with contextlib.ExitStack() as claims:
         for first in range(18_000 + os.getpid() % 100 * 100, 32_000, 100):
             try:

@@ -41,30 +41,14 @@ pub fn package_text(relative: &str) -> String {
 
 /// Starts a four-shard cluster with `nodes` nodes, a router, a feed and an ingester.
 pub async fn store(dir: &Path, nodes: usize) -> Result<Cluster, Error> {
-    let layout = Layout {
-        binary: program("platbook"),
-        dir: dir.join("store"),
-        nodes,
-        shards: Some(4),
-        feed: Vec::new(),
-        router: None,
-        links: None,
-        tls: None,
-        node_env: Vec::new(),
-    };
+    let layout = Layout::new(program("platbook"), &dir.join("store"), nodes, 4);
     Cluster::start(&layout).await
 }
 
 /// Waits until the readiness probe at `address` succeeds.
 pub async fn ready(address: &str) -> Result<(), Error> {
-    wait::until(&format!("{address} is ready"), READY_WITHIN, async || {
-        match http::get(address, "/readyz", &[]).await {
-            Ok(response) if response.status == 200 => Ok(()),
-            Ok(response) => Err(response.text()),
-            Err(error) => Err(error.to_string()),
-        }
-    })
-    .await
+    wait::until(&format!("{address} is ready"), READY_WITHIN, async || http::ready(address).await)
+        .await
 }
 
 /// Returns the arguments of the last command in `output` that starts with `platbook {start}`, so

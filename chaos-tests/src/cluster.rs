@@ -1,22 +1,18 @@
 //! Runs a complete cluster on loopback, with nodes, router, feed and ingester as child processes.
 
 use std::ffi::OsString;
-use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
+pub use platbook_installation::free_addresses;
+use platbook_installation::{Installation, Service};
+
+use crate::Error;
 use crate::links::proxy::Proxy;
 use crate::links::{Endpoint, Links};
 use crate::operator::Queue;
-use crate::process::{PARENT, Process, Program};
-use crate::{Error, http, wait};
-
-/// Timeout for a process to become ready.
-const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Timeout for a graceful shutdown, which the processes limit to 10 s.
-const DRAIN_WITHIN: Duration = Duration::from_secs(12);
+pub(crate) use crate::process::ready;
+use crate::process::{DRAIN_WITHIN, PARENT, Process, Program, stop_store};
 
 /// The configuration of a test cluster.
 #[derive(Clone, Debug)]
@@ -31,8 +27,6 @@ pub struct Layout {
     pub shards: Option<u32>,
     /// Flags for `feed serve`: its faults and its seed.
     pub feed: Vec<String>,
-    /// Address of the router; any free port if `None`.
-    pub router: Option<String>,
     /// Proxied links between the nodes and the router, or `None` to connect them directly.
     pub links: Option<Links>,
     /// A directory with one certificate subdirectory per process name, or `None` to disable TLS.
@@ -40,6 +34,22 @@ pub struct Layout {
     /// Additional environment variables, by node index. An entry after the last node's applies to
     /// the router.
     pub node_env: Vec<Vec<(String, String)>>,
+}
+
+impl Layout {
+    /// Describes a cluster without TLS or faults.
+    pub fn new(binary: impl Into<PathBuf>, dir: &Path, nodes: usize, shards: u32) -> Layout {
+        Layout {
+            binary: binary.into(),
+            dir: dir.to_owned(),
+            nodes,
+            shards: Some(shards),
+            feed: Vec::new(),
+            links: None,
+            tls: None,
+            node_env: Vec::new(),
+        }
+    }
 }
 
 /// A running cluster's processes and their addresses (`host:port`).
@@ -61,21 +71,14 @@ pub struct Cluster {
     pub feed_address: String,
     /// Address of the ingester's metrics.
     pub ingest_address: String,
+    /// The addresses with which the cluster started.
+    installation: Installation,
     pub(crate) links: Option<Links>,
     /// Proxies in front of the nodes, if there are links.
     pub(crate) proxies: Vec<Proxy>,
     /// The highest node id assigned so far.
     pub(crate) last_id: u64,
 }
-
-/// The name of the queue on the feed server.
-const QUEUE: &str = "listings";
-/// Credentials for the AWS SDK; the feed accepts any.
-const CREDENTIALS: [(&str, &str); 3] = [
-    ("AWS_ACCESS_KEY_ID", "local"),
-    ("AWS_SECRET_ACCESS_KEY", "local"),
-    ("AWS_REGION", "us-east-1"),
-];
 
 impl Cluster {
     /// Starts all processes and waits until they are ready.
@@ -85,39 +88,36 @@ impl Cluster {
 
     /// Like [`Cluster::start`], but passes `node_flags` to every node.
     pub async fn start_with(layout: &Layout, node_flags: &[&str]) -> Result<Cluster, Error> {
-        let mut free = free_addresses(layout.nodes + 3)?;
-        let router_address = layout.router.clone().unwrap_or_else(|| free.remove(0));
-        let (feed_address, ingest_address) = (free.remove(0), free.remove(0));
-        let node_addresses: Vec<String> = free.into_iter().take(layout.nodes).collect();
+        let mut installation = Installation::on_free_ports(&layout.dir, layout.nodes, None)?;
+        installation.shards = layout.shards;
+        installation.tls.clone_from(&layout.tls);
+        let node_addresses = installation.advertised.clone();
         let mut proxies = Vec::new();
         if let Some(links) = &layout.links {
             for (at, address) in node_addresses.iter().enumerate() {
-                proxies.push(Proxy::open(links.clone(), at, address.clone()).await?);
+                let proxy = Proxy::open(links.clone(), at, address.clone()).await?;
+                installation.advertised[at] = proxy.address.to_string();
+                proxies.push(proxy);
             }
         }
-        let advertised: Vec<String> = match proxies.is_empty() {
-            true => node_addresses.clone(),
-            false => proxies.iter().map(|proxy| proxy.address.to_string()).collect(),
-        };
         let mut nodes = Vec::new();
-        for (at, listen) in node_addresses.iter().enumerate() {
-            let mut node = node(layout, at, listen, &advertised);
-            node.args.extend(words(node_flags));
+        for (at, part) in installation.parts_of(Service::Node).enumerate() {
+            let mut node = installation.program(&layout.binary, part);
+            node.args.extend(node_flags.iter().map(OsString::from));
+            node.env.extend(layout.node_env.get(at).into_iter().flatten().cloned());
             nodes.push(Process::start(node)?);
         }
-        let feed = Process::start(feed(layout, &feed_address))?;
-        let router = Process::start(router(layout, &router_address, &advertised))?;
-        let queue_url = queue_url(&feed_address);
-        let ingest = ingest(layout, &router_address, &queue_url, &ingest_address);
+        let ingest = installation.program(&layout.binary, installation.part("ingest"));
         let mut cluster = Cluster {
             nodes,
-            router,
-            feed,
+            feed: Process::start(installation.queue_program(&layout.binary, &layout.feed))?,
+            router: Process::start(router(&installation, layout, &layout.binary))?,
             ingest: Process::start(ingest)?,
             node_addresses,
-            router_address,
-            feed_address,
-            ingest_address,
+            router_address: installation.address("router"),
+            feed_address: installation.queue_address().to_string(),
+            ingest_address: installation.address("ingest"),
+            installation,
             links: layout.links.clone(),
             proxies,
             last_id: layout.nodes as u64,
@@ -129,7 +129,7 @@ impl Cluster {
 
     /// URL of the queue.
     pub fn queue_url(&self) -> String {
-        queue_url(&self.feed_address)
+        self.installation.queue_url()
     }
 
     /// Returns a client of the queue.
@@ -218,9 +218,10 @@ impl Cluster {
         binary: &Path,
     ) -> Result<(Process, String), Error> {
         let address = free_addresses(1)?.remove(0);
-        let mut program = router(layout, &address, &self.node_addresses);
-        program.name = "router-2".to_string();
-        program.binary = binary.to_owned();
+        let servers = [address.clone(), self.feed_address.clone(), self.ingest_address.clone()];
+        let mut second = Installation::local(&layout.dir, self.node_addresses.clone(), servers);
+        second.tls.clone_from(&layout.tls);
+        let program = Program { name: "router-2".to_string(), ..router(&second, layout, binary) };
         let mut started = Process::start(program)?;
         ready(&mut started, &address).await?;
         Ok((started, address))
@@ -264,17 +265,9 @@ impl Cluster {
         verify(self.router.binary(), &self.router_address).await
     }
 
-    /// Shuts down the ingester, router and feed, and then the nodes. The nodes stop together
-    /// because the last ones would have no peers to transfer leadership to.
+    /// Shuts down the ingester, router and feed, and then the nodes.
     pub async fn stop(mut self) -> Result<(), Error> {
-        for process in [&mut self.ingest, &mut self.router, &mut self.feed] {
-            process.terminate(DRAIN_WITHIN).await?;
-        }
-        self.nodes.iter_mut().try_for_each(Process::ask_to_end)?;
-        for node in &mut self.nodes {
-            node.ended_within(DRAIN_WITHIN).await?;
-        }
-        Ok(())
+        stop_store([&mut self.ingest, &mut self.router, &mut self.feed], &mut self.nodes).await
     }
 }
 
@@ -298,109 +291,8 @@ pub(crate) async fn verify(binary: &Path, router: &str) -> Result<(), Error> {
     Err(Error::Violated { what: format!("cluster verify failed with {}: {said}", output.status) })
 }
 
-pub(crate) async fn ready(process: &mut Process, address: &str) -> Result<(), Error> {
-    let what = format!("{} is ready", process.name());
-    wait::until(&what, READY_WITHIN, async || {
-        // A process that has exited will never be ready, so report the exit immediately.
-        if let Err(ended) = process.check() {
-            return Ok(Err(ended));
-        }
-        match http::get(address, "/readyz", &[]).await {
-            Ok(response) if response.status == 200 => Ok(Ok(())),
-            Ok(response) => Err(format!("{} {}", response.status, response.text())),
-            Err(error) => Err(error.to_string()),
-        }
-    })
-    .await?
-}
-
-fn queue_url(feed: &str) -> String {
-    format!("http://{feed}/000000000000/{QUEUE}")
-}
-
-fn program(layout: &Layout, name: String, args: Vec<OsString>) -> Program {
-    let env = CREDENTIALS.map(|(name, value)| (name.to_string(), value.to_string())).to_vec();
-    let (binary, logs) = (layout.binary.clone(), layout.dir.join("logs"));
-    Program { name, binary, args, env, logs }
-}
-
-fn words(words: &[&str]) -> Vec<OsString> {
-    words.iter().map(OsString::from).collect()
-}
-
-fn tls(layout: &Layout, name: &str) -> Vec<OsString> {
-    let dir = layout.tls.as_ref().map(|dir| dir.join(name).into_os_string());
-    dir.map_or_else(Vec::new, |dir| vec!["--tls".into(), dir])
-}
-
-fn data(dir: &Path, name: &str) -> Vec<OsString> {
-    vec!["--data".into(), dir.join(name).into_os_string()]
-}
-
-fn node(layout: &Layout, at: usize, listen: &str, advertised: &[String]) -> Program {
-    let id = (at + 1).to_string();
-    let peers: Vec<String> = advertised
-        .iter()
-        .enumerate()
-        .map(|(at, address)| format!("{}={address}", at + 1))
-        .collect();
-    let name = format!("node-{id}");
-    let mut args = words(&["node", "--id", &id, "--listen", listen]);
-    args.extend(words(&["--advertise", &advertised[at]]));
-    args.extend(words(&["--peers", &peers.join(",")]));
-    args.extend(layout.shards.map(|shards| format!("--shards={shards}").into()));
-    args.extend(data(&layout.dir, &name));
-    args.extend(tls(layout, &name));
-    let mut program = program(layout, name, args);
-    program.env.extend(layout.node_env.get(at).into_iter().flatten().cloned());
-    program
-}
-
-fn router(layout: &Layout, address: &str, nodes: &[String]) -> Program {
-    let mut args = words(&["router", "--listen", address, "--nodes", &nodes.join(",")]);
-    args.extend(tls(layout, "router"));
-    let mut program = program(layout, "router".to_string(), args);
+fn router(installation: &Installation, layout: &Layout, binary: &Path) -> Program {
+    let mut program = installation.program(binary, installation.part("router"));
     program.env.extend(layout.node_env.get(layout.nodes).into_iter().flatten().cloned());
     program
-}
-
-fn feed(layout: &Layout, address: &str) -> Program {
-    let mut args = words(&["feed", "serve", "--listen", address]);
-    args.extend(layout.feed.iter().map(OsString::from));
-    args.extend(data(&layout.dir, "feed"));
-    program(layout, "feed".to_string(), args)
-}
-
-fn ingest(layout: &Layout, router: &str, queue_url: &str, address: &str) -> Program {
-    let scheme = if layout.tls.is_some() { "https" } else { "http" };
-    let router = format!("{scheme}://{router}");
-    let mut args =
-        words(&["ingest", "--router", &router, "--queue-url", queue_url, "--listen", address]);
-    args.extend(tls(layout, "ingest"));
-    program(layout, "ingest".to_string(), args)
-}
-
-/// Returns `count` loopback addresses that were free at the time of the call. The ports are bound
-/// together so that they are distinct. They are taken from below the ephemeral range where
-/// possible, so that an outgoing connection cannot claim one before its server starts.
-pub fn free_addresses(count: usize) -> Result<Vec<String>, Error> {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    const PORTS: u16 = 100;
-    // A UDP socket claims the range, so that no other test takes the port of a stopped server.
-    static CLAIM: OnceLock<Option<(u16, UdpSocket)>> = OnceLock::new();
-    let start = |step: u32| 10_000 + ((std::process::id() + step) % 100) as u16 * PORTS;
-    let claim = |port: u16| Some((port, UdpSocket::bind(("127.0.0.1", port)).ok()?));
-    let claimed = CLAIM.get_or_init(|| (0..100).map(start).find_map(claim));
-    let first = claimed.as_ref().map_or(start(0), |(port, _)| *port);
-    let ports = |source| Error::Ports { source };
-    let own = (0..PORTS).filter_map(|_| {
-        let port = first + NEXT.fetch_add(1, Ordering::Relaxed) % PORTS;
-        TcpListener::bind(("127.0.0.1", port)).ok()
-    });
-    let mut held: Vec<TcpListener> = own.take(count).collect();
-    while held.len() < count {
-        held.push(TcpListener::bind("127.0.0.1:0").map_err(ports)?);
-    }
-    let address = |held: &TcpListener| Ok(held.local_addr()?.to_string());
-    held.iter().map(address).collect::<std::io::Result<_>>().map_err(ports)
 }

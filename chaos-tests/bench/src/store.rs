@@ -121,15 +121,9 @@ impl Store {
             all.map(|(name, value)| (name.to_string(), value.to_string())).collect()
         };
         let layout = Layout {
-            binary: binary.to_owned(),
-            dir: dir.to_owned(),
-            nodes,
-            shards: Some(shards),
-            feed: Vec::new(),
-            router: None,
-            links: None,
             tls: tls.clone(),
             node_env: (0..nodes).map(of_node).collect(),
+            ..Layout::new(binary, dir, nodes, shards)
         };
         let cluster = Cluster::start(&layout).await?;
         let router_address = match routers.is_empty() {

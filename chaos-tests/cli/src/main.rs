@@ -168,15 +168,9 @@ impl ClusterArgs {
             "{nodes} nodes, {shards} shards, seed {seed}; data and logs: {shown}"
         ))?;
         Ok(Layout {
-            binary: platbook()?,
-            dir: scratch.path().to_owned(),
-            nodes: usize::from(nodes),
-            shards: Some(shards),
             feed,
-            router: None,
             links,
-            tls: None,
-            node_env: Vec::new(),
+            ..Layout::new(platbook()?, scratch.path(), usize::from(nodes), shards)
         })
     }
 

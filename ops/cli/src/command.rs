@@ -188,7 +188,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Returns whether the command is a client that should find a local `platbook serve`.
+    /// Returns whether the command is a client that should find a local installation.
     fn is_client(&self) -> bool {
         match self {
             Command::Sql(args) => !args.contains("serve"),

@@ -7,15 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
 use clap::{Args, Parser};
-use http::Uri;
-use http_body_util::{BodyExt, Empty};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use platbook_ingest::IngestConfig;
+use platbook_installation::{DEFAULT_LISTEN, Installation, Service, http, wait};
 use platbook_launch::certs;
-use platbook_launch::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Plan, Service, Services};
+use platbook_launch::services::{self, Options, Services};
 use platbook_node::NodeConfig;
 use platbook_queue::ServeConfig;
 use platbook_router::Config as RouterConfig;
@@ -30,13 +26,14 @@ use crate::{output, servers};
 
 /// The maximum time to wait for each component to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The interval between readiness probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 /// The file that records the addresses used to bootstrap the cluster.
 const ADDRESSES_FILE: &str = "dev.json";
 const DEFAULT_FEED: &str = "127.0.0.1:9324";
 /// How far a moved queue lies above the router.
 const FEED_PORT_OFFSET: u16 = 4;
+
+/// The services that `dev` starts.
+const SERVICES: [&str; 5] = ["search", "alerts", "warehouse", "console", "comps"];
 
 /// Arguments of `platbook dev`.
 #[derive(Clone, Debug, clap::Args)]
@@ -63,8 +60,8 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "ADDR", env = "PLATBOOK_DEV_FEED", default_value = DEFAULT_FEED)]
     feed: SocketAddr,
     /// Do not start this service (repeatable)
-    #[arg(long, value_name = "NAME", value_enum)]
-    without: Vec<Service>,
+    #[arg(long, value_name = "NAME", value_parser = SERVICES)]
+    without: Vec<String>,
     /// Time zone for timestamps without an offset, such as `America/New_York`
     #[arg(long, value_name = "NAME", env = "PLATBOOK_TIME_ZONE")]
     time_zone: Option<String>,
@@ -72,45 +69,33 @@ pub(crate) struct DevArgs {
 
 /// Runs all components until `stop` is cancelled or one of them exits.
 pub(crate) async fn run(
-    mut args: DevArgs,
+    args: DevArgs,
     config_file: Option<PathBuf>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    args.feed = queue_address(&args);
-    let addresses = Addresses::find(&args)?;
+    let Addresses { nodes, ingest } = Addresses::find(&args)?;
+    let servers = [args.listen.to_string(), queue_address(&args).to_string(), ingest];
+    let mut installation = Installation::local(&args.data, nodes, servers);
+    installation.shards = args.shards;
     // Private keys stay in memory; clients need only the CA certificate.
     let keys = certs::Temporary::new()?;
     let authority = args.data.join("ca.crt");
     std::fs::write(&authority, keys.certificate())
         .with_context(|| format!("writing {}", authority.display()))?;
     let mut components = Components::new();
-    start_nodes(&args, &addresses, &keys, &mut components)?;
-    let config: ServeConfig = parsed(&["feed", "--listen", &args.feed.to_string()], |argv| {
-        argv.extend(["--data".into(), args.data.join("feed").into_os_string()]);
-    })?;
-    components
-        .start("feed".to_string(), |stop| async { Ok(platbook_queue::serve(config, stop).await?) });
-    let (listen, nodes) = (args.listen.to_string(), addresses.nodes.join(","));
-    let argv = ["router", "--listen", &listen, "--nodes", &nodes];
-    let mut config: RouterConfig = parsed(&argv, |argv| {
-        let zone = args.time_zone.iter().flat_map(|zone| ["--time-zone", zone.as_str()]);
-        argv.extend(zone.map(OsString::from));
-    })?;
-    config.tls = Some(Source::memory(keys.issue(Role::Router, "dev")?));
-    components.start("router".to_string(), |stop| servers::serve_router(config, stop));
-    let queue_url = format!("http://{}/000000000000/listings", args.feed);
-    let router_url = format!("http://{listen}");
-    start_ingester(&router_url, &queue_url, &addresses.ingest, &mut components)?;
+    start_store(&installation, args.time_zone.as_deref(), &keys, &mut components)?;
 
     let mut services = None;
     let all_ready = async {
-        for address in addresses.nodes.iter().chain([&listen, &addresses.ingest]) {
-            ready(address).await?;
+        for part in &installation.parts {
+            let what = format!("{} is ready", part.name);
+            wait::until(&what, READY_TIMEOUT, async || http::ready(&part.address).await).await?;
         }
-        output::line(&format!("API        {router_url}\nqueue      {queue_url}"))?;
+        let (listen, queue_url) = (args.listen, installation.queue_url());
+        output::line(&format!("API        http://{listen}\nqueue      {queue_url}"))?;
         let authority = authority.display();
         output::line(&format!("TLS        curl --cacert {authority} https://{listen}/v1/version"))?;
-        let started = start_services(&args, config_file.as_deref(), &addresses.ingest)?;
+        let started = start_services(&args, config_file.as_deref(), &installation)?;
         output::line("The store is ready: try `platbook load FILE`. Press Ctrl-C to stop.")?;
         services.insert(started).supervisor.during(std::future::pending()).await
     };
@@ -127,43 +112,66 @@ pub(crate) async fn run(
     ended
 }
 
-fn start_services(args: &DevArgs, config: Option<&Path>, ingest: &str) -> anyhow::Result<Services> {
-    let services = Services::start(&Plan {
-        router: &args.listen.to_string(),
-        ingest,
-        dir: &args.data,
-        without: &[&args.without[..], &[Service::Backup]].concat(),
-        wait: None,
-        config,
-        base_port: args.listen.port(),
-        notice: None,
-    })?;
-    services.lines().try_for_each(|line| output::line(&line))?;
-    if let Some(missing) = &services.missing {
-        tracing::info!("some services were not started: {missing}");
+/// Starts every installed service that the user has not excluded.
+fn start_services(
+    args: &DevArgs,
+    config: Option<&Path>,
+    installation: &Installation,
+) -> anyhow::Result<Services> {
+    let is_wanted =
+        |name: &str| SERVICES.contains(&name) && args.without.iter().all(|no| no != name);
+    let mut installed = Vec::new();
+    for service in services::ALL.into_iter().filter(|service| is_wanted(service.name())) {
+        match services::program(service) {
+            Ok(_) => installed.push(service),
+            Err(missing) => tracing::info!("{service} was not started: {missing}"),
+        }
     }
-    services.print_variables(&args.listen.to_string(), ingest)?;
+    let mut services = Services::of(installation);
+    services.plan(&installed, args.listen.port())?;
+    services.start(&installed, Options { config, ..Options::default() })?;
+    services.print_places()?;
+    services.print_variables()?;
     Ok(services)
 }
 
 /// Moves the queue next to a moved router if its default address is taken, as by a second cluster.
 /// It stays otherwise, because scripts have its URL.
 fn queue_address(args: &DevArgs) -> SocketAddr {
-    let may_move = args.feed.to_string() == DEFAULT_FEED && args.listen.port() != DEFAULT_BASE_PORT;
+    let is_moved = args.listen.port() != Service::Router.default_port();
+    let may_move = is_moved && args.feed.to_string() == DEFAULT_FEED;
     let port = args.listen.port().checked_add(FEED_PORT_OFFSET);
     let port = port.filter(|_| may_move && TcpListener::bind(args.feed).is_err());
     port.map_or(args.feed, |port| SocketAddr::new(args.feed.ip(), port))
 }
 
-fn start_ingester(
-    router_url: &str,
-    queue_url: &str,
-    listen: &str,
+fn start_store(
+    installation: &Installation,
+    time_zone: Option<&str>,
+    keys: &certs::Temporary,
     components: &mut Components,
 ) -> anyhow::Result<()> {
-    let argv = ["ingest", "--no-sign-request", "--router", router_url, "--queue-url", queue_url];
-    let mut config: IngestConfig =
-        parsed(&argv, |argv| argv.extend(["--listen".into(), listen.into()]))?;
+    for part in installation.parts_of(Service::Node) {
+        let mut config: NodeConfig = parsed(installation.arguments(part))?;
+        config.tls = Some(Source::memory(keys.issue(Role::Node, &config.id.to_string())?));
+        components.start(format!("node {}", config.id), |stop| async {
+            Ok(platbook_node::run(Default::default(), config, Default::default(), stop).await?)
+        });
+    }
+
+    // The queue's subcommand has two words.
+    let config: ServeConfig = parsed(installation.queue_arguments().split_off(1))?;
+    components.start("feed".to_string(), |stop| async { Ok(platbook_queue::serve(config, stop).await?) });
+
+    let mut words = installation.arguments(installation.part("router"));
+    words.extend(time_zone.map(|zone| format!("--time-zone={zone}").into()));
+    let mut config: RouterConfig = parsed(words)?;
+    config.tls = Some(Source::memory(keys.issue(Role::Router, "dev")?));
+    components.start("router".to_string(), |stop| servers::serve_router(config, stop));
+
+    let mut words = installation.arguments(installation.part("ingest"));
+    words.push("--no-sign-request".into());
+    let mut config: IngestConfig = parsed(words)?;
     config.fields = platbook_listing::mapping().keys().clone();
     components.start("ingest".to_string(), |stop| async {
         Ok(platbook_ingest::run(config, stop).await?)
@@ -171,72 +179,14 @@ fn start_ingester(
     Ok(())
 }
 
-fn start_nodes(
-    args: &DevArgs,
-    addresses: &Addresses,
-    keys: &certs::Temporary,
-    components: &mut Components,
-) -> anyhow::Result<()> {
-    let peers: Vec<String> = addresses
-        .nodes
-        .iter()
-        .enumerate()
-        .map(|(at, address)| format!("{}={address}", at + 1))
-        .collect();
-    for (at, address) in addresses.nodes.iter().enumerate() {
-        let mut config = node(args, at + 1, address, &peers.join(","))?;
-        config.tls = Some(Source::memory(keys.issue(Role::Node, &config.id.to_string())?));
-        components.start(format!("node {}", at + 1), |stop| async {
-            Ok(platbook_node::run(Default::default(), config, Default::default(), stop).await?)
-        });
-    }
-    Ok(())
-}
-
-/// Polls a component until it is ready, reporting the last failure on a timeout.
-async fn ready(address: &str) -> anyhow::Result<()> {
-    let mut last_error = anyhow::anyhow!("no response");
-    let poll = async {
-        while let Err(error) = probe(address).await {
-            last_error = error;
-            tokio::time::sleep(PROBE_INTERVAL).await;
-        }
-    };
-    let is_ready = tokio::time::timeout(READY_TIMEOUT, poll).await.is_ok();
-    ensure!(is_ready, "{address} is not ready after {READY_TIMEOUT:?}: {last_error:#}");
-    Ok(())
-}
-
-/// Requests `/readyz` once. The body of an error response gives the reason.
-async fn probe(address: &str) -> anyhow::Result<()> {
-    let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
-    let uri: Uri = format!("http://{address}/readyz").parse()?;
-    let response = client.get(uri).await?;
-    let status = response.status();
-    let body = response.into_body().collect().await?.to_bytes();
-    ensure!(status.is_success(), "{}", String::from_utf8_lossy(&body).trim());
-    Ok(())
-}
-
-fn node(args: &DevArgs, id: usize, address: &str, peers: &str) -> anyhow::Result<NodeConfig> {
-    let id = id.to_string();
-    let argv = ["node", "--id", &id, "--listen", address, "--peers", peers];
-    parsed(&argv, |argv| {
-        argv.extend(args.shards.map(|shards| format!("--shards={shards}").into()));
-        argv.extend(["--data".into(), args.data.join(format!("node-{id}")).into_os_string()]);
-    })
-}
-
 /// Parses a component's configuration as its own subcommand would, including defaults.
-fn parsed<T: Args>(argv: &[&str], more: impl FnOnce(&mut Vec<OsString>)) -> anyhow::Result<T> {
+fn parsed<T: Args>(words: Vec<OsString>) -> anyhow::Result<T> {
     #[derive(Parser)]
     struct Component<T: Args> {
         #[command(flatten)]
         config: T,
     }
-    let mut argv: Vec<OsString> = argv.iter().map(OsString::from).collect();
-    more(&mut argv);
-    Ok(Component::<T>::try_parse_from(argv)?.config)
+    Ok(Component::<T>::try_parse_from(words)?.config)
 }
 
 /// The listen addresses, persisted because the cluster map refers to nodes by address.

@@ -50,6 +50,18 @@ pub async fn get(address: &str, path: &str, headers: &[(&str, &str)]) -> Result<
     send(Method::GET, address, path, headers, Bytes::new()).await
 }
 
+/// Requests `/readyz` once.
+///
+/// # Errors
+/// Returns the reason that the process at `address` is not ready.
+pub async fn ready(address: &str) -> Result<(), String> {
+    match get(address, "/readyz", &[]).await {
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(format!("{} {}", response.status, response.text())),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// Sends a POST request to `address` on a new connection.
 pub async fn post(
     address: &str,

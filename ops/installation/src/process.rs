@@ -10,11 +10,15 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{Error, wait};
+use crate::{Error, http, wait};
 
 /// The environment variable that passes the parent's id to a `platbook` process, so that the kernel
 /// terminates it when the parent exits.
 pub const PARENT: &str = "PLATBOOK_PARENT";
+/// Timeout for a process to become ready.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+/// Timeout for a graceful shutdown, which the processes limit to 10 s.
+pub const DRAIN_WITHIN: Duration = Duration::from_secs(12);
 /// Number of log lines included in an error.
 const TAIL_LINES: usize = 15;
 
@@ -60,6 +64,8 @@ impl Process {
         let child = Command::new(&program.binary)
             .args(&program.args)
             .args(&flags)
+            // A child that is itself an installation must not be found by the user's commands.
+            .env("XDG_STATE_HOME", &program.logs)
             .envs(program.env.iter().cloned())
             .env(PARENT, std::process::id().to_string())
             .stdin(Stdio::null())
@@ -212,6 +218,32 @@ impl Process {
         let tail = lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n");
         Error::Ended { name: self.program.name.clone(), status, log, tail }
     }
+}
+
+/// Waits until the readiness probe of `process`, which listens on `address`, succeeds.
+pub async fn ready(process: &mut Process, address: &str) -> Result<(), Error> {
+    let what = format!("{} is ready", process.name());
+    wait::until(&what, READY_WITHIN, async || {
+        // A process that has exited will never be ready, so report the exit immediately.
+        if let Err(ended) = process.check() {
+            return Ok(Err(ended));
+        }
+        http::ready(address).await.map(Ok)
+    })
+    .await?
+}
+
+/// Shuts down the `servers` one after another, and then the `nodes`. Those stop together, because
+/// the last ones would have no peers to transfer leadership to.
+pub async fn stop_store(servers: [&mut Process; 3], nodes: &mut [Process]) -> Result<(), Error> {
+    for process in servers {
+        process.terminate(DRAIN_WITHIN).await?;
+    }
+    nodes.iter_mut().try_for_each(Process::ask_to_end)?;
+    for node in nodes {
+        node.ended_within(DRAIN_WITHIN).await?;
+    }
+    Ok(())
 }
 
 impl Drop for Process {

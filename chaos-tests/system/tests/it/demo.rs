@@ -15,14 +15,18 @@ const PARTS: usize = 6;
 fn a_small_demo_prints_every_count_and_succeeds() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let journal = dir.path().join("journal.ndjson").display().to_string();
-    // This build succeeds only if it starts before the replay and is still running during it.
-    let build = format!("! test -s {journal} && until test -s {journal}; do sleep 0.1; done");
+    // The first stage succeeds only if it starts before the replay and is still running during it.
+    let build = format!(
+        "case $2 in platbook-search) \
+         ! test -s {journal} && until test -s {journal}; do sleep 0.1; done; esac"
+    );
     let output = Command::new(crate::platbook_path())
         .args(["demo", "--once", "--limit", "1500", "--rate", "1500", "--data"])
         .arg(dir.path())
         // If the test is killed, the kernel also kills the demo and its cluster.
         .env("PLATBOOK_PARENT", std::process::id().to_string())
         .env("PLATBOOK_BUILD_SERVICES", build)
+        .env("XDG_STATE_HOME", dir.path())
         .stdin(Stdio::null())
         .output()
         .expect("the binary runs");
@@ -54,11 +58,11 @@ fn a_small_demo_prints_every_count_and_succeeds() {
     let last_week = timestamp(now_ms() - 7 * 86_400_000);
     let month = format!("\n{} ", &last_week[..7]);
     assert!(stdout.contains(agreed) && stdout.contains(&month), "{stdout}\n{stderr}");
-    assert!((1..=6).all(|step| stderr.contains(&format!("step {step} of 6: "))), "{stderr}");
+    assert!((1..=9).all(|step| stderr.contains(&format!("step {step} of 9: "))), "{stderr}");
     let (_, after) = stdout.split_once(agreed).expect("the medians are printed");
     assert!(after.contains("\nprice history: http://"), "{stdout}\n{stderr}");
     assert!(stdout.contains("\nemail to console@localhost: Price cut: $"), "{stdout}\n{stderr}");
-    let (_, opportunities) = stdout.split_once("top opportunities").expect("the last section");
+    let (_, opportunities) = stdout.split_once("top opportunities").expect("the section");
     assert!(opportunities.contains("-201405"), "no listing ID in {opportunities}");
 }
 
@@ -94,14 +98,21 @@ async fn an_interrupted_demonstration_leaves_nothing_running() {
 }
 
 #[tokio::test]
-async fn the_market_keeps_moving_after_the_user_kills_a_node_and_a_service() {
+async fn the_site_opens_before_sql_is_built_and_survives_the_kill_of_a_node_and_a_service() {
     let dir = tempfile::tempdir().expect("a temporary directory");
+    let built = dir.path().join("built");
+    // The loop also ends with the directory, if the test fails.
+    let build = format!(
+        "while [ $2 = platbook-sql ] && [ -d {} ] && [ ! -e {} ]; do sleep 0.1; done",
+        dir.path().display(),
+        built.display()
+    );
     let address = free_addresses(1).expect("a free port").remove(0);
     let program = Program {
         name: "demo".to_string(),
         binary: PathBuf::from(crate::platbook_path()),
         args: ["demo", "--limit", "200", "--listen", &address].map(Into::into).to_vec(),
-        env: Vec::new(),
+        env: vec![("PLATBOOK_BUILD_SERVICES".to_string(), build)],
         logs: dir.path().to_owned(),
     };
     let mut demo = Process::start(program).expect("the demo starts");
@@ -117,13 +128,17 @@ async fn the_market_keeps_moving_after_the_user_kills_a_node_and_a_service() {
     };
     let page = text_after("open the web application at http://").await;
     let console = page.strip_suffix("/opportunities").expect("it opens on the opportunities");
+    let listed = http::get(console, "/api/opportunities", &[]).await.expect("the site is open");
+    assert_eq!(listed.status, 200, "{}", listed.text());
+    std::fs::write(built, "").expect("the build of SQL ends");
     let port = |address: &str| address.rsplit(':').next()?.parse::<u16>().ok();
     assert_eq!(port(console), port(&address).map(|port| port + 3));
     assert_eq!(text_after("export PLATBOOK_ROUTER=http://").await, address);
     let monitored = text_after("export PLATBOOK_MONITOR=").await;
     assert!(monitored.contains("backup=http://") && monitored.contains("ingest=http://"));
+    let kill = text_after("stop a node: ").await;
     let comps = children_of(pid).into_iter().find(|child| name_of(*child) == "platbook-comps");
-    let kill = text_after("stop a node: ").await + &format!(" {}", comps.expect("comps runs"));
+    let kill = format!("{kill} {}", comps.expect("comps runs"));
     assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
     text_after("exited; restarting").await;
     let changed = wait::until("the market changes", TIMEOUT, async || {

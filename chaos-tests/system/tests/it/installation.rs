@@ -46,15 +46,8 @@ pub(crate) async fn cluster_with_clocks(
     let clocks = clocks.expect("libfaketime, which `make setup` installs");
     clocks.set(0, ahead_seconds).expect("the clock is set");
     let layout = Layout {
-        binary: crate::platbook_path().into(),
-        dir: dir.to_owned(),
-        nodes,
-        shards: Some(shards),
-        feed: Vec::new(),
-        router: None,
-        links: None,
-        tls: None,
         node_env: (0..=nodes).map(|at| clocks.env(at)).collect(),
+        ..Layout::new(crate::platbook_path(), dir, nodes, shards)
     };
     (Cluster::start_with(&layout, node_flags).await.expect("the cluster starts"), clocks)
 }
@@ -93,17 +86,7 @@ async fn start(
     tls: Option<PathBuf>,
     binary: &Path,
 ) -> Cluster {
-    let layout = Layout {
-        binary: binary.to_owned(),
-        dir: dir.to_owned(),
-        nodes: 3,
-        shards: Some(4),
-        feed: Vec::new(),
-        router: None,
-        links,
-        tls,
-        node_env: Vec::new(),
-    };
+    let layout = Layout { links, tls, ..Layout::new(binary, dir, 3, 4) };
     Cluster::start_with(&layout, node_flags).await.expect("an installation starts")
 }
 

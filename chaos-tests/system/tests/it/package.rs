@@ -28,7 +28,7 @@ fn stdout(command: &mut Command) -> String {
 /// Runs the unpacked `platbook` in an empty environment.
 fn platbook(root: &Path) -> Command {
     let mut command = Command::new(root.join("usr/bin/platbook"));
-    command.current_dir(root).env_clear().env("PATH", PATH).env("TMPDIR", root);
+    command.current_dir(root).env_clear().env("PATH", PATH).env("TMPDIR", root).env("HOME", root);
     command.env("PLATBOOK_PARENT", std::process::id().to_string());
     command
 }

@@ -114,11 +114,7 @@ pub(crate) async fn installation(dir: &Path) -> (Process, String, String) {
     let mut dev = Process::start(program).expect("it starts");
     wait::until("the installation is ready", TIMEOUT, async || {
         dev.check().map_err(|e| e.to_string())?;
-        match http::get(router, "/readyz", &[]).await {
-            Ok(response) if response.status == 200 => Ok(()),
-            Ok(response) => Err(response.text()),
-            Err(error) => Err(error.to_string()),
-        }
+        http::ready(router).await
     })
     .await
     .expect("it is ready in time");

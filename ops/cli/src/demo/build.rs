@@ -1,4 +1,4 @@
-//! Builds the services in the background while the demo replays the sales.
+//! Builds the services in the background, in the order in which the demo starts them.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -7,56 +7,93 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use platbook_program::screen::Screen;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
+use tokio::sync::mpsc;
 
-/// The variable in which `make demo` passes the command that builds the services.
+/// The variable in which `make demo` passes a shell command. Its arguments are `--bin NAME ...`.
 const COMMAND_VARIABLE: &str = "PLATBOOK_BUILD_SERVICES";
+/// The programs of each run of Cargo, without `platbook-`. In a single run, the SQL engine would
+/// take the cores for minutes from the programs that the site needs.
+const STAGES: [&[&str]; 3] =
+    [&["search", "comps", "alerts", "console"], &["warehouse", "backup", "restore"], &["sql"]];
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 /// The number of lines of the build's output that an error includes.
 const LINES_SHOWN: usize = 30;
 
-/// A running build. Dropping it stops the command.
+/// The progress of a build.
 pub(super) struct Build {
-    command: String,
-    process: Child,
+    /// The outcome of each stage that has ended.
+    outcomes: mpsc::Receiver<anyhow::Result<()>>,
     log: PathBuf,
     started: Instant,
 }
 
 impl Build {
-    /// Starts the build if `make demo` asked for one. Existing programs may be stale, so Cargo
-    /// always runs.
-    pub(super) fn start(dir: &Path) -> anyhow::Result<Option<Build>> {
-        let Ok(command) = std::env::var(COMMAND_VARIABLE) else { return Ok(None) };
+    /// The number of times that [`Build::next_stage`] must be called.
+    pub(super) const STAGES: u32 = STAGES.len() as u32;
+
+    /// Returns a build if `make demo` asked for one, and the future that runs it. Dropping that
+    /// stops the command. Existing programs may be stale, so Cargo always runs.
+    pub(super) fn new(dir: &Path) -> Option<(Build, impl Future<Output = ()> + use<>)> {
+        let command = std::env::var(COMMAND_VARIABLE).ok()?;
         // The output goes to a file, because it would break up the replay's progress bar.
         let log = dir.join("build.log");
-        let file = File::create(&log).context("creating the build log")?;
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &command]).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-        let process = shell.kill_on_drop(true).spawn().context("building the services")?;
-        Ok(Some(Build { command, process, log, started: Instant::now() }))
-    }
-
-    /// Waits for the build to end, and reports its progress meanwhile.
-    pub(super) async fn finish(mut self, screen: &mut Screen) -> anyhow::Result<()> {
-        let status = loop {
-            if let Ok(status) = tokio::time::timeout(REPORT_INTERVAL, self.process.wait()).await {
-                break status.context("building the services")?;
+        let (sender, outcomes) = mpsc::channel(STAGES.len());
+        let build = Build { outcomes, log: log.clone(), started: Instant::now() };
+        Some((build, async move {
+            for programs in STAGES {
+                // Nobody receives once the demo is ending.
+                let _ = sender.send(compile(&command, programs, &log).await).await;
             }
-            let seconds = self.started.elapsed().as_secs();
-            screen.progress(0, 0, &format!("{} ({seconds} s so far)", describe(&self.output())));
-        };
-        let output = self.output();
-        let lines: Vec<&str> = output.lines().collect();
-        let tail = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n");
-        let command = &self.command;
-        ensure!(status.success(), "building the services failed ({status}): {command}\n{tail}");
-        Ok(())
+        }))
     }
 
-    fn output(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+    /// Returns whether a stage has yet to end.
+    pub(super) fn is_running(&self) -> bool {
+        !self.outcomes.is_closed()
     }
+
+    /// Waits for the next stage to end. Meanwhile, it reports progress and calls `tick`.
+    pub(super) async fn next_stage(
+        &mut self,
+        screen: &mut Screen,
+        mut tick: impl FnMut(&mut Screen) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut reported_at = Instant::now();
+        loop {
+            if let Ok(outcome) = tokio::time::timeout(POLL_INTERVAL, self.outcomes.recv()).await {
+                return outcome.context("the build has no further stage")?;
+            }
+            tick(screen)?;
+            if reported_at.elapsed() >= REPORT_INTERVAL {
+                reported_at = Instant::now();
+                let (state, seconds) =
+                    (describe(&read(&self.log)), self.started.elapsed().as_secs());
+                screen.progress(0, 0, &format!("{state} ({seconds} s so far)"));
+            }
+        }
+    }
+}
+
+async fn compile(command: &str, programs: &[&str], log: &Path) -> anyhow::Result<()> {
+    let file =
+        File::options().create(true).append(true).open(log).context("opening the build log")?;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", command, "sh"]);
+    shell.args(programs.iter().flat_map(|name| ["--bin".to_string(), format!("platbook-{name}")]));
+    shell.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).kill_on_drop(true);
+    let status = shell.status().await.context("building the services")?;
+    let output = read(log);
+    let lines: Vec<&str> = output.lines().collect();
+    let tail = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n");
+    let programs = programs.join(", ");
+    ensure!(status.success(), "building {programs} failed ({status}): {command}\n{tail}");
+    Ok(())
+}
+
+fn read(log: &Path) -> String {
+    String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned()
 }
 
 /// Summarises what Cargo has printed so far.

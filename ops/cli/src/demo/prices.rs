@@ -7,13 +7,15 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use anyhow::{Context, ensure};
-use platbook_chaos_tests::operator::Expected;
-use platbook_chaos_tests::operator::medians::{self, Medians};
+use platbook_installation::{Installation, Service};
+use platbook_launch::services::Services;
 use platbook_launch::siblings::{SQL, WAREHOUSE};
 use platbook_program::output;
 use platbook_program::parent;
 use platbook_program::screen::Screen;
 use platbook_program::table::{self, Column};
+use platbook_provider::Expected;
+use platbook_provider::medians::{self, Medians};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -31,26 +33,30 @@ FROM listing_history
 WHERE valid_to > now() AND close_price IS NOT NULL AND zip IN ('98052', '98103', '98115')
 GROUP BY 1, 2";
 
-/// Loads the warehouse in `dir`, then queries, checks and prints the medians. The step is skipped
-/// with a notice if the programs are not installed. In an interactive demo the user may already
-/// have changed listings, so a difference from `expected` is reported without stopping the demo.
+/// Writes every change so far into the tables, if the installation has a warehouse.
+pub(super) async fn load(installation: &Installation) -> anyhow::Result<()> {
+    let Some(tables) = installation.place(Service::Warehouse) else { return Ok(()) };
+    let args = ["--warehouse", &tables, "--until-now", "--router", &installation.url("router")];
+    run(WAREHOUSE.find()?, &args, "").await.map(drop)
+}
+
+/// Queries, checks and prints the medians. The step is skipped with a notice if the programs are
+/// not installed. In an interactive demo the user may already have changed listings, so a
+/// difference from `expected` is reported without stopping the demo.
 pub(super) async fn show(
-    router: &str,
-    dir: &Path,
+    services: &Services,
     expected: &Expected,
     is_interactive: bool,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
-    let (warehouse, sql) = match (WAREHOUSE.find(), SQL.find()) {
-        (Ok(warehouse), Ok(sql)) => (warehouse, sql),
-        (Err(missing), _) | (_, Err(missing)) => {
+    let sql = match WAREHOUSE.find().and(SQL.find()) {
+        Ok(sql) => sql,
+        Err(missing) => {
             screen.say(&format!("skipping monthly prices: {missing}"));
             return Ok(());
         }
     };
-    let tables = dir.join("warehouse").display().to_string();
-    let router = format!("http://{router}");
-    run(&warehouse, &["--warehouse", &tables, "--until-now", "--router", &router], "").await?;
+    let tables = services.installation().path("warehouse");
     let result = run(&sql, &["--warehouse", &tables, "-o", "csv", QUERY], "").await?;
     let found = read(&result).context("parsing the output of platbook sql")?;
     let expected = medians::expected(expected, &ZIPS);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use platbook_chaos_tests::Scrape;
+use platbook_installation::Scrape;
 use platbook_launch::services::Services;
 use platbook_program::screen::Screen;
 use tokio::time::Instant;
@@ -54,7 +54,7 @@ pub(super) async fn until<T>(
         let mut work = Vec::new();
         for address in services.addresses() {
             // A service that is starting or overloaded may not respond, which is not progress.
-            let Ok(scrape) = Scrape::of(address).await else { return Ok(None) };
+            let Ok(scrape) = Scrape::of(&address).await else { return Ok(None) };
             work.extend(WORK_DONE.map(|name| scrape.sum(name, "")));
         }
         Ok(Some(work))

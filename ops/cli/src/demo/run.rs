@@ -5,25 +5,25 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use platbook_chaos_tests::operator::SalesArgs;
-use platbook_chaos_tests::operator::answers::{self, Compared};
-use platbook_chaos_tests::operator::queue::BATCH_MAX;
-use platbook_chaos_tests::operator::sales::SOURCES;
-use platbook_chaos_tests::operator::{Messages, Queue, now_ms};
-use platbook_chaos_tests::{Cluster, Layout, Scrape};
+use platbook_installation::{DEFAULT_LISTEN, Installation, Scrape, Service};
 use platbook_launch::certs::Keys;
-use platbook_launch::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Service, Services};
+use platbook_launch::services::{self, Options, Services};
 use platbook_program::output;
 use platbook_program::scratch::Scratch;
 use platbook_program::screen::Screen;
+use platbook_provider::answers::{self, Compared};
+use platbook_provider::queue::BATCH_MAX;
+use platbook_provider::sales::SOURCES;
+use platbook_provider::{Expected, Messages, Queue, SalesArgs, now_ms};
 
 use super::build::Build;
 use super::progress::Steps;
+use super::store::Store;
 use super::{live, prices, tour};
 
 const NODES: usize = 3;
-/// The number of steps that the demo announces, not counting the wait for a build.
-const STEPS: u32 = 5;
+/// The number of steps that the demo announces, not counting the waits for a build.
+const STEPS: u32 = 6;
 /// The node to kill. The two thresholds below are percentages of the messages sent.
 const VICTIM: usize = 1;
 const KILL_AT: u64 = 45;
@@ -35,6 +35,18 @@ const FAULTS: [&str; 8] =
 const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often to read the length of the queue.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The services of the web application, which start before those that write files.
+const SITE: [Service; 4] = [Service::Search, Service::Comps, Service::Alerts, Service::Console];
+const OPTIONS: Options<'static> = Options {
+    // The default of a minute is too slow for a demo.
+    wait: Some(1),
+    config: None,
+    notice: Some(
+        "Demo: real King County sales of 2014–15, with their dates moved to the present. \
+         Addresses, asking prices, remarks and rents are synthetic.",
+    ),
+};
 
 /// Arguments of `platbook demo`.
 #[derive(Clone, Debug, clap::Args)]
@@ -79,33 +91,46 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     if args.sources {
         return output::text(SOURCES);
     }
+    let dir = Scratch::make("platbook-demo-", args.data.as_deref())?;
+    let Some((build, building)) = Build::new(dir.path()) else {
+        return demonstrate(&args, &dir, None).await;
+    };
+    let mut demo = Box::pin(demonstrate(&args, &dir, Some(build)));
+    tokio::select! {
+        biased;
+        () = building => demo.await,
+        ended = &mut demo => ended,
+    }
+}
+
+async fn demonstrate(args: &DemoArgs, dir: &Scratch, build: Option<Build>) -> anyhow::Result<()> {
     let mut screen = Screen::with_unit("messages");
     let sales = args.sales.read()?;
     let zips = sales.zips();
     let limit = args.limit.unwrap_or(usize::MAX);
     let (messages, market) = Messages::with_market(sales, args.seed, limit, now_ms());
-    let dir = Scratch::make("platbook-demo-", args.data.as_deref())?;
     let journal = dir.path().join("journal.ndjson");
 
-    let build = Build::start(dir.path())?;
-    let mut steps = Steps::new(STEPS + u32::from(build.is_some()));
+    let mut steps = Steps::new(STEPS + build.as_ref().map_or(0, |_| Build::STAGES));
     let parts = format!("{NODES} nodes, a router, a feed and an ingester");
     steps.next(&mut screen, &format!("starting {parts} on loopback, with TLS between them"));
     let from = Instant::now();
     let keys = Keys::new(NODES)?;
-    let layout =
-        Layout { tls: Some(keys.path().to_owned()), ..layout(&args, dir.path(), &journal)? };
-    let mut cluster = Cluster::start(&layout).await?;
-    let queue = cluster.queue();
-    let router = cluster.router_address.clone();
+    let router = TcpListener::bind(&args.listen).is_ok().then(|| args.listen.clone());
+    let mut installation = Installation::on_free_ports(dir.path(), NODES, router)?;
+    installation.tls = Some(keys.path().to_owned());
+    let mut store = Store::start(&installation, &queue_flags(args, &journal)).await?;
+    let services = Services::of(&installation);
+    let queue = Queue::new(installation.queue_address(), installation.queue_url());
+    let router = installation.address("router");
     screen.say(&format!("ready after {:.1} s; data and logs: {}", seconds(from), dir.describe()));
     screen.say(&format!("the store is serving HTTP and HTTPS at {router}"));
 
     steps.next(&mut screen, "replaying the sales through the queue, and killing a node");
     let from = Instant::now();
-    let sent = replay(&args, messages, &mut cluster, &queue, &mut screen).await?;
-    drain(sent, &mut cluster, &queue, &mut screen).await?;
-    cluster.ready().await?;
+    let sent = replay(args, messages, &mut store, &queue, &mut screen).await?;
+    drain(sent, &mut store, &queue, &mut screen).await?;
+    store.ready().await?;
     let took = from.elapsed();
 
     steps.next(&mut screen, "comparing every ZIP with a result computed from the queue's journal");
@@ -115,48 +140,122 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
         "the journal has {} messages, but {sent} were sent",
         expected.messages
     );
-    let compared = answers::compare(&cluster.router_address, &zips, &expected).await?;
-    let counts = counts(&cluster.ingest_address).await?;
+    let compared = answers::compare(&router, &zips, &expected).await?;
+    let counts = counts(&installation.address("ingest")).await?;
     print(&Summary { sent, kills: 1, compared, took, counts })?;
-
     if !args.once {
         print_requests(&router, &keys.authority())?;
     }
-    if let Some(build) = build {
-        steps.next(&mut screen, "waiting for the build of the services");
-        let result = build.finish(&mut screen).await;
-        tolerate(result, &args, &mut screen)?;
-    }
-    steps.next(&mut screen, "writing every change into the warehouse's tables");
-    prices::show(&router, dir.path(), &expected, !args.once, &mut screen).await?;
-    steps.next(&mut screen, "starting the services");
-    let port = args.listen.rsplit(':').next().and_then(|port| port.parse().ok());
-    let port = port.filter(|port| *port > 0).unwrap_or(DEFAULT_BASE_PORT);
-    let ingest = &cluster.ingest_address;
-    let mut services = tour::start(&router, ingest, port, dir.path(), &mut screen)?;
-    let result = tour::show(&router, &mut services, &mut screen).await;
-    // A service that exited explains a failure better than the resulting connection error.
-    tolerate(services.check().and(result), &args, &mut screen)?;
+
+    let mut opening = Opening { args, build, steps, screen, store, services };
+    opening.open_services(&expected).await?;
+    let Opening { mut screen, store, services, .. } = opening;
     if !args.once {
-        print_addresses(&services, &cluster, dir.path())?;
-        return live::serve(cluster, services, market, &mut screen).await;
+        return live::serve(store, services, &queue, market, &mut screen).await;
     }
     services.stop().await;
-    Ok(cluster.stop().await?)
+    Ok(store.stop().await?)
 }
 
-/// Reports the failure of a step without ending an interactive demo, in which whatever is already
-/// running is still useful.
-fn tolerate(
-    result: anyhow::Result<()>,
-    args: &DemoArgs,
-    screen: &mut Screen,
-) -> anyhow::Result<()> {
-    match result {
-        Err(error) if !args.once => screen.say(&format!("{error:#}")),
-        result => result?,
+/// The demo while it starts and shows the services, each as soon as it is built.
+struct Opening<'a> {
+    args: &'a DemoArgs,
+    build: Option<Build>,
+    steps: Steps,
+    screen: Screen,
+    store: Store,
+    services: Services,
+}
+
+impl Opening<'_> {
+    async fn open_services(&mut self, expected: &Expected) -> anyhow::Result<()> {
+        self.built("the web application and its services").await?;
+        self.steps.next(&mut self.screen, "starting the web application and its services");
+        self.plan()?;
+        let result = async {
+            self.services.start(&SITE, OPTIONS)?;
+            tour::print_opportunities(&mut self.services, &mut self.screen).await
+        };
+        let result = result.await;
+        self.tolerate(result)?;
+        // Unless a build is in the way, the address comes last, when every page has its data.
+        let is_early = self.build.as_ref().is_some_and(Build::is_running);
+        if is_early && !self.args.once {
+            print_addresses(&self.services)?;
+            print_site(&self.services)?;
+            self.screen.say("price histories and `platbook sql` follow when they are built");
+        }
+
+        self.built("the warehouse and the backup").await?;
+        self.steps.next(&mut self.screen, "writing every change into the warehouse's tables");
+        let result = prices::load(self.services.installation()).await;
+        let result =
+            result.and(self.services.start(&[Service::Warehouse, Service::Backup], OPTIONS));
+        self.tolerate(result)?;
+        let result = tour::cut_a_price(&mut self.services, &mut self.screen).await;
+        let cut = self.tolerate(result)?;
+
+        self.built("the SQL engine").await?;
+        self.steps.next(&mut self.screen, "querying the warehouse");
+        let result =
+            prices::show(&self.services, expected, !self.args.once, &mut self.screen).await;
+        self.tolerate(result)?;
+        if let Some(id) = cut {
+            let result = tour::print_history(&id, &mut self.services, &mut self.screen).await;
+            self.tolerate(result)?;
+        }
+        if !self.args.once {
+            if !is_early {
+                print_addresses(&self.services)?;
+            }
+            print_query(&self.services)?;
+            print_site(&self.services)?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Waits for the next stage of the build, if there is one.
+    async fn built(&mut self, programs: &str) -> anyhow::Result<()> {
+        let Opening { args, build: Some(build), steps, screen, store, services } = self else {
+            return Ok(());
+        };
+        steps.next(screen, &format!("waiting for the build of {programs}"));
+        let supervise = |screen: &mut Screen| {
+            if args.once { Ok(store.check()?) } else { live::supervise(store, services, screen) }
+        };
+        let result = build.next_stage(screen, supervise).await;
+        self.tolerate(result)
+    }
+
+    /// Chooses the addresses of the services that are installed or will still be built.
+    fn plan(&mut self) -> anyhow::Result<()> {
+        let mut planned = Vec::new();
+        for service in services::ALL {
+            match services::program(service) {
+                Err(missing) if self.build.is_none() || SITE.contains(&service) => {
+                    self.screen.say(&format!("{service} was not started: {missing}"));
+                }
+                Ok(_) | Err(_) => planned.push(service),
+            }
+        }
+        let port = self.args.listen.rsplit(':').next().and_then(|port| port.parse().ok());
+        let port = port.filter(|port| *port > 0).unwrap_or(Service::Router.default_port());
+        self.services.plan(&planned, port)
+    }
+
+    /// Reports the failure of a step without ending an interactive demo, in which whatever is
+    /// already running is still useful.
+    fn tolerate<T: Default>(&mut self, result: anyhow::Result<T>) -> anyhow::Result<T> {
+        if self.args.once {
+            // A service that exited explains a failure better than the resulting connection error.
+            return self.services.check().and(result);
+        }
+        Ok(result.unwrap_or_else(|error| {
+            let error = self.services.check().err().unwrap_or(error);
+            self.screen.say(&format!("{error:#}"));
+            T::default()
+        }))
+    }
 }
 
 fn print_requests(router: &str, authority: &Path) -> anyhow::Result<()> {
@@ -165,52 +264,40 @@ fn print_requests(router: &str, authority: &Path) -> anyhow::Result<()> {
     output::line(&format!("or:   curl -s --cacert {} 'https://{path}'", authority.display()))
 }
 
-fn print_addresses(services: &Services, cluster: &Cluster, dir: &Path) -> anyhow::Result<()> {
-    output::line(&format!("\nrouter     http://{}", cluster.router_address))?;
-    services.lines().try_for_each(|line| output::line(&line))?;
+fn print_addresses(services: &Services) -> anyhow::Result<()> {
+    let installation = services.installation();
+    output::line(&format!("\nrouter     {}", installation.url("router")))?;
+    services.print_places()?;
     if services.place(Service::Alerts).is_some() {
-        output::line(&format!("emails     {}", dir.join("alerts/mailbox/new").display()))?;
+        output::line(&format!("emails     {}", installation.path("alerts/mailbox/new")))?;
     }
     output::line("")?;
-    services.print_variables(&cluster.router_address, &cluster.ingest_address)?;
-    if let Some(tables) = services.place(Service::Warehouse) {
-        let query = "SELECT zip, count(*) FROM listings_at(now()) GROUP BY zip";
-        // After `make demo`, the command is not on the user's PATH.
-        let program = std::env::current_exe().context("locating the current executable")?;
-        output::line(&format!(
-            "\ntry:  '{}' sql --warehouse '{tables}' '{query}'",
-            program.display()
-        ))?;
-    }
-    if let Some(console) = services.place(Service::Console) {
-        output::line(&format!("\nopen the web application at {console}/opportunities\n"))?;
-    }
-    Ok(())
+    services.print_variables()
 }
 
-fn layout(args: &DemoArgs, dir: &Path, journal: &Path) -> anyhow::Result<Layout> {
-    let mut feed: Vec<String> = FAULTS.iter().map(ToString::to_string).collect();
-    feed.extend(["--seed".to_string(), args.seed.to_string()]);
-    feed.extend(["--journal".to_string(), journal.display().to_string()]);
-    let router = TcpListener::bind(&args.listen).is_ok().then(|| args.listen.clone());
-    Ok(Layout {
-        binary: std::env::current_exe().context("locating the current executable")?,
-        dir: dir.to_owned(),
-        nodes: NODES,
-        shards: None,
-        feed,
-        router,
-        links: None,
-        tls: None,
-        node_env: Vec::new(),
-    })
+fn print_query(services: &Services) -> anyhow::Result<()> {
+    let Some(tables) = services.place(Service::Warehouse) else { return Ok(()) };
+    let query = "SELECT zip, count(*) FROM listings_at(now()) GROUP BY zip";
+    // After `make demo`, the command is not on the user's PATH.
+    let program = std::env::current_exe().context("locating the current executable")?;
+    output::line(&format!("\ntry:  '{}' sql --warehouse '{tables}' '{query}'", program.display()))
+}
+
+fn print_site(services: &Services) -> anyhow::Result<()> {
+    let Some(console) = services.place(Service::Console) else { return Ok(()) };
+    output::line(&format!("\nopen the web application at {console}/opportunities\n"))
+}
+
+fn queue_flags(args: &DemoArgs, journal: &Path) -> Vec<String> {
+    let own = [format!("--seed={}", args.seed), format!("--journal={}", journal.display())];
+    FAULTS.into_iter().map(String::from).chain(own).collect()
 }
 
 /// Sends all messages at `--rate`, killing and restarting a node along the way.
 async fn replay(
     args: &DemoArgs,
     mut messages: Messages,
-    cluster: &mut Cluster,
+    store: &mut Store,
     queue: &Queue,
     screen: &mut Screen,
 ) -> anyhow::Result<u64> {
@@ -229,17 +316,17 @@ async fn replay(
         sent += batch.len() as u64;
         if !killed && sent * 100 >= all * KILL_AT {
             killed = true;
-            cluster.kill_node(VICTIM)?;
-            screen.say(&format!("SIGKILL to {}", cluster.nodes[VICTIM].name()));
+            store.nodes[VICTIM].kill()?;
+            screen.say(&format!("SIGKILL to {}", store.nodes[VICTIM].name()));
         }
         if !restarted && sent * 100 >= all * RESTART_AT {
             restarted = true;
-            cluster.start_node(VICTIM)?;
-            screen.say(&format!("started {} again", cluster.nodes[VICTIM].name()));
+            store.nodes[VICTIM].start_again()?;
+            screen.say(&format!("started {} again", store.nodes[VICTIM].name()));
         }
         if polled_at.elapsed() >= POLL_INTERVAL {
             polled_at = Instant::now();
-            cluster.check()?;
+            store.check()?;
             left = queue.left().await?;
         }
         screen.progress(sent, all, &format!("{sent} sent, {left} in the queue"));
@@ -249,7 +336,7 @@ async fn replay(
 /// Waits until the ingester has acknowledged everything.
 async fn drain(
     sent: u64,
-    cluster: &mut Cluster,
+    store: &mut Store,
     queue: &Queue,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
@@ -257,7 +344,7 @@ async fn drain(
     let (mut least, mut since) = (u64::MAX, Instant::now());
     loop {
         ticker.tick().await;
-        cluster.check()?;
+        store.check()?;
         let left = queue.left().await?;
         if left == 0 {
             screen.say(&format!("all {sent} messages are acknowledged"));

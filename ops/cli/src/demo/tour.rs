@@ -1,92 +1,70 @@
-//! Starts the services, then follows one price cut through them: search finds a home,
-//! alerts sends an email, and the console reads the new price from the warehouse. The tour ends
-//! with the top opportunities.
-
-use std::path::Path;
+//! Demonstrates the services. The tour starts with the top opportunities, and then follows one
+//! price cut: search finds a home, alerts sends an email, and the console reads the new price from
+//! the warehouse.
 
 use anyhow::{Context, ensure};
-use platbook_chaos_tests::http;
-use platbook_chaos_tests::operator::{now_ms, timestamp};
 use platbook_client::Client;
-use platbook_launch::services::{Plan, Service, Services};
+use platbook_installation::{Service, http};
+use platbook_launch::services::Services;
 use platbook_launch::siblings::{COMPS, SQL};
 use platbook_program::output;
 use platbook_program::screen::Screen;
+use platbook_provider::{now_ms, timestamp};
 use serde_json::{Value, json};
 
 use super::{prices, progress};
 
 const WORD: &str = "garden";
 const ZIP: &str = "98103";
-/// Seconds for which alerts coalesces changes; the default of a minute is too slow for a demo.
-const WAIT: u64 = 1;
-const NOTICE: &str = "Demo: real King County sales of 2014–15, with their dates moved to the \
-                      present. Addresses, asking prices, remarks and rents are synthetic.";
 
-/// Starts the installed services, on the ports after `base_port` if those are free.
-pub(super) fn start(
-    router: &str,
-    ingest: &str,
-    base_port: u16,
-    dir: &Path,
-    screen: &mut Screen,
-) -> anyhow::Result<Services> {
-    let (wait, notice) = (Some(WAIT), Some(NOTICE));
-    let plan = Plan { router, ingest, dir, without: &[], wait, config: None, base_port, notice };
-    let services = Services::start(&plan)?;
-    if let Some(missing) = &services.missing {
-        screen.say(&format!("some services were not started: {missing}"));
-    }
-    Ok(services)
-}
-
-/// Demonstrates the running services.
-pub(super) async fn show(
-    router: &str,
+/// Finds a home, cuts its price and waits for the email. Returns its ID, if there is such a home.
+pub(super) async fn cut_a_price(
     services: &mut Services,
     screen: &mut Screen,
-) -> anyhow::Result<()> {
-    follow_price_cut(router, services, screen).await?;
-    print_opportunities(services, screen).await
-}
-
-fn url(services: &Services, service: Service) -> Option<String> {
-    services.place(service).map(str::to_string)
-}
-
-async fn follow_price_cut(
-    router: &str,
-    services: &mut Services,
-    screen: &mut Screen,
-) -> anyhow::Result<()> {
-    let Some(search) = &url(services, Service::Search) else { return Ok(()) };
-    let Some(alerts) = &url(services, Service::Alerts) else { return Ok(()) };
+) -> anyhow::Result<Option<String>> {
+    let Some(search) = &services.place(Service::Search) else { return Ok(None) };
+    let Some(alerts) = &services.place(Service::Alerts) else { return Ok(None) };
     screen.say("searching for a home, cutting its price and waiting for the email alert");
     progress::until("search is ready", services, screen, async || ready(search).await).await?;
     let found = find(search).await?;
     let Some(id) = found["hits"][0]["id"].as_str() else {
         screen.say(&format!("no active listing in {ZIP} mentions `{WORD}`; replay more sales"));
-        return Ok(());
+        return Ok(None);
     };
     progress::until("alerts is ready", services, screen, async || ready(alerts).await).await?;
-    cut_price(router, alerts, id).await?;
+    cut_price(&services.installation().url("router"), alerts, id).await?;
     let email = async || first_subject(alerts).await;
     let subject = progress::until("the email alert is sent", services, screen, email).await?;
     output::line(&format!("\n{} homes have the word `{WORD}`", found["total"]))?;
     output::line(&format!("email to console@localhost: {subject}"))?;
-    if let Some(console) = &url(services, Service::Console)
-        && services.place(Service::Warehouse).is_some()
-        && SQL.find().is_ok()
-    {
-        let history = async || has_history(console, id).await;
-        progress::until("the console shows the price history", services, screen, history).await?;
-        output::line(&format!("price history: {console}/listing/{id}"))?;
-    }
-    Ok(())
+    Ok(Some(id.to_string()))
 }
 
-async fn print_opportunities(services: &mut Services, screen: &mut Screen) -> anyhow::Result<()> {
-    let Some(comps) = &url(services, Service::Comps) else { return Ok(()) };
+/// Waits until the console shows the cut of the listing `id`, and prints the page's address.
+pub(super) async fn print_history(
+    id: &str,
+    services: &mut Services,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
+    let Some(console) = &services.place(Service::Console) else { return Ok(()) };
+    if services.place(Service::Warehouse).is_none() || SQL.find().is_err() {
+        return Ok(());
+    }
+    let history = async || has_history(console, id).await;
+    progress::until("the console shows the price history", services, screen, history).await?;
+    output::line(&format!("price history: {console}/listing/{id}"))
+}
+
+/// Waits until comps and the console serve, and prints the best opportunities.
+pub(super) async fn print_opportunities(
+    services: &mut Services,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
+    if let Some(console) = &services.place(Service::Console) {
+        progress::until("the console is ready", services, screen, async || ready(console).await)
+            .await?;
+    }
+    let Some(comps) = &services.place(Service::Comps) else { return Ok(()) };
     screen.say("valuing the active listings from comparable sales");
     progress::until("every market is valued", services, screen, async || {
         let response = http::get(host(comps), "/v1/comps/status", &[]).await;
@@ -114,11 +92,7 @@ fn host(url: &str) -> &str {
 }
 
 async fn ready(url: &str) -> Result<(), String> {
-    match http::get(host(url), "/readyz", &[]).await {
-        Ok(response) if response.status == 200 => Ok(()),
-        Ok(response) => Err(response.text()),
-        Err(error) => Err(error.to_string()),
-    }
+    http::ready(host(url)).await
 }
 
 async fn find(search: &str) -> anyhow::Result<Value> {
@@ -134,7 +108,7 @@ async fn cut_price(router: &str, alerts: &str, id: &str) -> anyhow::Result<()> {
     let path = "/v1/users/console/searches/Fremont";
     let saved = http::Connection::to(host(alerts)).put(path, &[], criteria).await?;
     ensure!(saved.status == 200, "alerts: {}", saved.text());
-    let store = Client::new(format!("http://{router}"))?;
+    let store = Client::new(router)?;
     let home = store.get(id).await?.context("the search hit is missing from the store")?;
     let mut listing: Value = home.json()?;
     let price = listing["ListPrice"].as_u64().context("the listing has no ListPrice")?;

@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn the_model_matches_the_recorded_feed_benchmark() {
-        let report = &platbook_chaos_tests::beside::package_text("../../docs/benchmarks/feed.json");
+        let report = &std::fs::read_to_string("../../docs/benchmarks/feed.json").unwrap();
         let report: serde_json::Value = serde_json::from_str(report).unwrap();
         let bytes = report["listing_bytes"].as_f64().unwrap();
         for (phase, changed) in [("update", 1.0), ("reload", 0.02)] {

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use platbook_installation::Service;
 use platbook_program::sibling::{self, Missing};
 
 /// A program that is installed beside `platbook`.
@@ -17,6 +18,22 @@ impl Sibling {
     /// Returns the path of the executable.
     pub fn find(self) -> Result<PathBuf, Missing> {
         sibling::find(self.name, self.package)
+    }
+}
+
+/// Returns the program of a service, or `None` if `platbook` itself contains it.
+pub fn of(service: Service) -> Option<Sibling> {
+    match service {
+        Service::Node | Service::Router | Service::Ingest => None,
+        Service::Pull => Some(PULL),
+        Service::Search => Some(SEARCH),
+        Service::Comps => Some(COMPS),
+        Service::Alerts => Some(ALERTS),
+        Service::Warehouse => Some(WAREHOUSE),
+        Service::Backup => Some(BACKUP),
+        Service::Kafka => Some(KAFKA),
+        Service::Sql => Some(SQL),
+        Service::Console => Some(CONSOLE),
     }
 }
 

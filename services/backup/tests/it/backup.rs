@@ -93,17 +93,7 @@ pub(crate) fn report(output: &Output) -> Value {
 }
 
 pub(crate) async fn empty_cluster(dir: &Path, nodes: usize, node_flags: &[&str]) -> Cluster {
-    let layout = Layout {
-        binary: program("platbook"),
-        dir: dir.to_owned(),
-        nodes,
-        shards: Some(2),
-        feed: Vec::new(),
-        router: None,
-        links: None,
-        tls: None,
-        node_env: Vec::new(),
-    };
+    let layout = Layout::new(program("platbook"), dir, nodes, 2);
     Cluster::start_with(&layout, node_flags).await.expect("an installation starts")
 }
 

@@ -28,15 +28,8 @@ async fn a_backup_heals_after_most_clocks_were_ahead() {
     let clocks = Clocks::find(dir.path(), 2).expect("the clock files are written");
     let clocks = clocks.expect("libfaketime, which `make setup` installs");
     let layout = Layout {
-        binary: program("platbook"),
-        dir: dir.path().to_owned(),
-        nodes: 3,
-        shards: Some(2),
-        feed: Vec::new(),
-        router: None,
-        links: None,
-        tls: None,
         node_env: (0..2).map(|at| clocks.env(at)).collect(),
+        ..Layout::new(program("platbook"), dir.path(), 3, 2)
     };
     let cluster = Cluster::start_with(&layout, &[]).await.expect("the cluster starts");
     let client = client(&cluster);

@@ -39,7 +39,7 @@ export const until = async (check, patienceMs = PATIENCE_MS) => {
 };
 
 /**
- * Claims a hundred ports as `free_addresses` in chaos-tests/src/cluster.rs does, and returns the
+ * Claims a hundred ports as `free_addresses` in ops/installation/src/ports.rs does, and returns the
  * first. The search starts above 10080, to which `fetch` and browsers refuse to connect.
  */
 async function claimPorts() {
@@ -77,6 +77,7 @@ const launch = (name, command) => {
     ...process.env,
     PLATBOOK_ROUTER: urls.router,
     PLATBOOK_PARENT: `${process.pid}`,
+    XDG_STATE_HOME: dir,
     AWS_ACCESS_KEY_ID: "test",
     AWS_SECRET_ACCESS_KEY: "test",
     AWS_REGION: "us-east-1",

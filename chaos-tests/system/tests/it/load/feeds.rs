@@ -264,14 +264,17 @@ fn a_dry_run_shows_where_a_mapping_puts_a_column() {
 }
 
 #[tokio::test]
-async fn dev_prints_the_services_for_explain_to_check() {
+async fn commands_find_a_moved_dev_by_its_variables_or_by_themselves() {
     let site = Site::new("");
     let dev = site.start().await;
     site.run("load redfin.csv");
     let printed = async || {
         let log = std::fs::read_to_string(dev.log()).unwrap();
         let value = log.lines().find_map(|line| line.split_once("export PLATBOOK_MONITOR="));
-        value.map(|(_, value)| value.to_string()).ok_or(log.clone())
+        value
+            .filter(|_| log.contains("The store is ready"))
+            .map(|(_, value)| value.to_string())
+            .ok_or(log.clone())
     };
     let monitor = wait::until("dev has started", TIMEOUT, printed).await.unwrap();
     let explained = site.run(&format!("explain R1 --monitor {monitor}"));
@@ -279,5 +282,17 @@ async fn dev_prints_the_services_for_explain_to_check() {
     let log = std::fs::read_to_string(dev.log()).unwrap();
     assert!(log.contains(&format!("export PLATBOOK_ROUTER=http://{}\n", site.router)), "{log}");
     assert!(log.contains("export PLATBOOK_COMPS=http://"), "{log}");
-    beside::ready(monitor.rsplit_once("ingest=http://").unwrap().1).await.unwrap();
+    let ingest = monitor.split(',').find_map(|pair| pair.strip_prefix("ingest=http://"));
+    beside::ready(ingest.unwrap()).await.unwrap();
+
+    // A listener at a default address would get the command instead.
+    for port in [8_080, 8_081, 8_082, 8_088] {
+        std::net::TcpListener::bind(("127.0.0.1", port)).expect("the default ports are free");
+    }
+    let mut bare = Command::new(crate::platbook_path());
+    bare.args(["explain", "R1"]).env_clear().env("XDG_STATE_HOME", site.dir.path().join("logs"));
+    let found = bare.output().unwrap();
+    let notice = format!("using the installation at http://{}", site.router);
+    assert!(found.status.success() && stderr(&found).contains(&notice), "{found:?}");
+    assert!(String::from_utf8_lossy(&found.stdout).contains("comps"), "{found:?}");
 }

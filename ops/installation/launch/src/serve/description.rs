@@ -2,76 +2,77 @@
 
 use std::collections::BTreeSet;
 
+use platbook_installation::Service;
 use toml::{Table, Value};
 
-use super::installation::{Installation, Process};
+use super::server::{Process, Server};
 use super::{backup, https, memory};
-use crate::setup::{HOST, Service, merge, set};
+use crate::setup::{HOST, merge, set};
 
 /// Returns the description. It omits the user's keys of the sources, because several may share a
 /// service.
-pub(super) fn describe(installation: &Installation) -> Table {
+pub(super) fn describe(server: &Server) -> Table {
     let mut description = Table::new();
     let tables = &mut description;
-    host(installation, tables);
-    storage(installation, tables);
-    console(installation, tables);
-    https::configure(installation, tables);
-    email(installation, tables);
-    memory::configure(installation, tables);
+    host(server, tables);
+    storage(server, tables);
+    console(server, tables);
+    https::configure(server, tables);
+    email(server, tables);
+    memory::configure(server, tables);
 
     // The user's keys come last, and override the defaults above.
-    for (key, value) in &installation.file {
+    for (key, value) in &server.file {
         if !value.is_table() || key == "fields" {
             set(tables, &["common", key], value.clone());
         }
     }
-    for process in installation.processes.iter().filter(|one| !one.is_source()) {
+    for process in server.processes.iter().filter(|one| !one.is_source()) {
         merge(tables, Table::from_iter([(process.name.clone(), process.keys.clone().into())]));
     }
     // The queues share an identity, whose permissions depend on this key.
     let tracks = |one: &Process| one.keys.get("track_history") == Some(&Value::Boolean(true));
-    if installation.processes.iter().any(|one| one.service == Service::Ingest && tracks(one)) {
+    if server.processes.iter().any(|one| one.service == Service::Ingest && tracks(one)) {
         set(tables, &["ingest", "track_history"], true);
     }
     description
 }
 
-fn host(installation: &Installation, tables: &mut Table) {
+fn host(server: &Server, tables: &mut Table) {
     let mut services = BTreeSet::new();
-    for process in &installation.processes {
+    for process in &server.processes {
         let service = process.service.name();
         if services.insert(service) {
-            set(tables, &["ports", service], u32::from(installation.ports[&process.name]));
+            set(tables, &["ports", service], u32::from(server.ports[&process.name]));
         }
     }
     set(tables, &["hosts", HOST, "node"], 1);
     set(tables, &["hosts", HOST, "run"], Vec::from_iter(services));
 }
 
-fn storage(installation: &Installation, tables: &mut Table) {
+fn storage(server: &Server, tables: &mut Table) {
     for service in ["node", "search", "comps", "alerts"] {
-        set(tables, &[service, "data"], installation.path(service));
+        set(tables, &[service, "data"], server.installation.path(service));
     }
-    set(tables, &["warehouse", "to"], installation.path("warehouse"));
-    if let Some(hours) = installation.derived_retention_hours {
+    set(tables, &["warehouse", "to"], server.installation.path("warehouse"));
+    if let Some(hours) = server.derived_retention_hours {
         set(tables, &["warehouse", "derived_retention_hours"], hours);
     }
     // The node gets another port if `ports.json` is lost.
     set(tables, &["node", "readdress"], true);
-    backup::configure(installation, tables);
-    if let Some(zone) = installation.settings.time_zone.as_deref() {
+    backup::configure(server, tables);
+    if let Some(zone) = server.settings.time_zone.as_deref() {
         set(tables, &["router", "time_zone"], zone);
         set(tables, &["warehouse", "time_zone"], zone);
     }
 }
 
-fn console(installation: &Installation, tables: &mut Table) {
-    let settings = &installation.settings;
+fn console(server: &Server, tables: &mut Table) {
+    let settings = &server.settings;
     set(tables, &["console", "operator"], true);
     set(tables, &["console", "public_listen"], settings.listen().to_string());
     set(tables, &["console", "public_url"], settings.public_url());
-    set(tables, &["console", "sql_server"], installation.address("sql"));
+    set(tables, &["console", "sql_server"], server.installation.address("sql"));
     // Even on loopback the site is private, because a proxy or a tunnel may lead there.
     let mut members = settings.members.clone();
     if members.is_empty() {
@@ -82,19 +83,19 @@ fn console(installation: &Installation, tables: &mut Table) {
     if !settings.administrator.is_empty() {
         set(tables, &["console", "administrator"], settings.administrator.clone());
     }
-    set(tables, &["sql", "keys"], installation.url("console"));
-    set(tables, &["console", "cache"], installation.path("console"));
-    set(tables, &["console", "uploads"], installation.path("uploads"));
-    set(tables, &["console", "findings"], installation.path("findings.json"));
-    set(tables, &["console", "monitor"], monitors(installation));
-    let mut sources = installation.processes.iter().filter(|one| one.is_source());
+    set(tables, &["sql", "keys"], server.installation.url("console"));
+    set(tables, &["console", "cache"], server.installation.path("console"));
+    set(tables, &["console", "uploads"], server.installation.path("uploads"));
+    set(tables, &["console", "findings"], server.installation.path("findings.json"));
+    set(tables, &["console", "monitor"], server.installation.monitors(|_| true));
+    let mut sources = server.processes.iter().filter(|one| one.is_source());
     if let Some(photos) = sources.find_map(|source| source.keys.get("photos")) {
         set(tables, &["console", "photos"], photos.clone());
     }
 }
 
-fn email(installation: &Installation, tables: &mut Table) {
-    let settings = &installation.settings;
+fn email(server: &Server, tables: &mut Table) {
+    let settings = &server.settings;
     let url = settings.public_url();
     set(tables, &["alerts", "listing_page"], format!("{url}/listing/{{id}}"));
     set(tables, &["alerts", "public_url"], url);
@@ -105,11 +106,4 @@ fn email(installation: &Installation, tables: &mut Table) {
     if let Some(from) = settings.from.clone().or(default) {
         set(tables, &["alerts", "from"], from);
     }
-}
-
-/// Returns `NAME=URL` for every process except the node, which the router reports.
-pub(super) fn monitors(installation: &Installation) -> Value {
-    let selected = installation.processes.iter().filter(|one| one.service != Service::Node);
-    let pairs = selected.map(|one| format!("{}={}", one.name, installation.url(&one.name)));
-    pairs.collect::<Vec<_>>().into()
 }

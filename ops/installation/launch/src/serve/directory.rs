@@ -79,8 +79,7 @@ fn is_ours_or_unused(dir: &Path) -> Result<bool> {
 
 /// Returns whether a server is running in `dir`.
 pub(super) fn is_locked(dir: &Path) -> bool {
-    let lock = File::open(dir.join(LOCK));
-    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    crate::announcement::is_locked(&dir.join(LOCK))
 }
 
 /// Replaces a private file durably. An unchanged file is left alone, so that a server with a full

@@ -1,4 +1,5 @@
-//! Lets a client command find the server on this machine, when nothing says where to connect.
+//! Lets a client command find an installation on this machine, when nothing says where to connect.
+//! A server takes precedence over `dev` and the demo.
 //!
 //! The command is run again with the administrator's generated configuration. Only the directory's
 //! owner and root can read that, so discovery grants nobody else any access.
@@ -9,13 +10,16 @@ use std::io::{ErrorKind, IsTerminal};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use platbook_installation::DEFAULT_LISTEN;
 use platbook_program::screen::Screen;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::installation::GENERATION_VARIABLE;
+use super::server::GENERATION_VARIABLE;
 use super::{backup, directory, environment};
+use crate::announcement::{self, Found, state_dir};
 
 /// Names the data directory, for the server and its clients alike.
 pub(super) const VARIABLE: &str = "PLATBOOK_SERVE_DATA";
@@ -25,15 +29,9 @@ const CONFIG: &str = "run/admin.toml";
 /// A command that has one of these flags, or its variable, is meant for a particular installation.
 const EXPLICIT: &str = "config router tls bearer-file monitor warehouse search comps alerts";
 
-/// Returns the directory with a link to each server that this user has started.
-fn links() -> Option<PathBuf> {
-    let state = std::env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    Some(state.or_else(|| Some(std::env::home_dir()?.join(".local/state")))?.join("platbook"))
-}
-
-/// Records a running server for the commands of the same user.
+/// Links to a running server, for the commands of the same user.
 pub(super) fn register(dir: &Path) {
-    let Some(links) = links().filter(|_| dir != Path::new(PACKAGED)) else { return };
+    let Some(links) = state_dir().filter(|_| dir != Path::new(PACKAGED)) else { return };
     let link = links.join(format!("serve-{:016x}", xxh3_64(dir.as_os_str().as_encoded_bytes())));
     if let Err(error) = fs::create_dir_all(&links).and_then(|()| symlink(dir, link))
         && error.kind() != ErrorKind::AlreadyExists
@@ -47,7 +45,7 @@ pub(crate) fn find() -> Result<Option<PathBuf>> {
     if let Some(dir) = std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()) {
         return Ok(Some(dir.into()));
     }
-    let entries = links().and_then(|links| fs::read_dir(links).ok()).into_iter().flatten();
+    let entries = state_dir().and_then(|links| fs::read_dir(links).ok()).into_iter().flatten();
     let dirs = entries.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
     let mut running: Vec<PathBuf> = dirs.filter(|dir| directory::is_locked(dir)).collect();
     if running.len() > 1 {
@@ -62,14 +60,14 @@ pub(crate) fn find() -> Result<Option<PathBuf>> {
     Ok(running.pop().or_else(|| is_used.then(|| PACKAGED.into())))
 }
 
-/// Replaces this process with one that is configured for the server, if there is one and the
-/// command names no other. `changes_files` says that it may write to the history or the backup.
+/// Replaces this process with one that is configured for the installation, if there is one and
+/// the command names none. `changes_files` says that it may write to the history or the backup.
 pub fn connect(changes_files: bool) -> Result<()> {
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
     if is_explicit(&words, |name| std::env::var_os(name).is_some()) {
         return Ok(());
     }
-    let Some(dir) = find()? else { return Ok(()) };
+    let Some(dir) = find()? else { return connect_to_local(words) };
     let config = dir.join(CONFIG);
     // A damaged record must not keep `doctor` from running.
     let generation = backup::generation(&dir).ok().flatten();
@@ -84,8 +82,7 @@ pub fn connect(changes_files: bool) -> Result<()> {
     if std::io::stderr().is_terminal() {
         Screen::new().say(&format!("using the server in {dir}"));
     }
-    let program = std::env::current_exe().context("cannot locate this program")?;
-    let mut command = std::process::Command::new(&program);
+    let mut command = repeat(words, &config)?;
     match variables {
         // Platbook's own variables configure the server, not its clients.
         Ok(all) => {
@@ -101,8 +98,35 @@ pub fn connect(changes_files: bool) -> Result<()> {
     {
         command.uid(owner.uid()).gid(owner.gid());
     }
-    let error = command.arg0("platbook").args(words).env("PLATBOOK_CONFIG", config).exec();
-    Err(error).with_context(|| format!("cannot run {}", program.display()))
+    Err(command.exec()).context("cannot run this program again")
+}
+
+fn connect_to_local(words: Vec<OsString>) -> Result<()> {
+    match &announcement::find()[..] {
+        [Found { config, router }] => {
+            // Even a script should learn that the default address was not used.
+            if *router != format!("http://{DEFAULT_LISTEN}") {
+                Screen::new().say(&format!("using the installation at {router}"));
+            }
+            Err(repeat(words, config)?.exec()).context("cannot run this program again")
+        }
+        [] => Ok(()),
+        // This is no error, because the command may need no installation at all.
+        several => {
+            let routers: Vec<&str> = several.iter().map(|found| found.router.as_str()).collect();
+            let routers = routers.join(", ");
+            Screen::new()
+                .say(&format!("several installations run; give --router one of {routers}"));
+            Ok(())
+        }
+    }
+}
+
+/// Returns this command with a configuration file.
+fn repeat(words: Vec<OsString>, config: &Path) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe().context("cannot locate this program")?);
+    command.arg0("platbook").args(words).env("PLATBOOK_CONFIG", config);
+    Ok(command)
 }
 
 fn is_explicit(words: &[OsString], is_set: impl Fn(&str) -> bool) -> bool {

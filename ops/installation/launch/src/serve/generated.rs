@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use toml::{Table, Value};
 
-use super::description::{describe, monitors};
-use super::installation::{Installation, Process};
+use super::description::describe;
+use super::server::{Process, Server};
 use super::settings::InvalidSettings;
 use super::{directory, handover};
 use crate::setup::{Credentials, OneHost, set};
@@ -18,38 +18,34 @@ const HEADER: &str = "# Generated at every start. Change serve.toml instead of t
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Writes the configuration and the certificate of every process and of the administrator.
-pub(super) fn write(installation: &Installation) -> Result<()> {
-    let description = describe(installation);
+pub(super) fn write(server: &Server) -> Result<()> {
+    let description = describe(server);
     let host = OneHost::new(&description)?;
-    let credentials = renew(installation)?;
+    let credentials = renew(server)?;
     let session_key = credentials.session_key()?;
-    let run = installation.dir.join("run");
-    for process in &installation.processes {
-        let file = configuration(installation, &host, process, &session_key);
+    let run = server.installation.dir.join("run");
+    for process in &server.processes {
+        let file = configuration(server, &host, process, &session_key);
         if !process.keys.is_empty() {
             OneHost::check(process.service, &file).context(InvalidSettings)?;
         }
         write_toml(&run.join(&process.name), "platbook.toml", &file)?;
     }
     write_toml(&run, "access.toml", &host.access(&credentials))?;
-    write_toml(&run, "admin.toml", &administrator(installation, &host, &description))?;
-    write_toml(&run, "handover.toml", &handover::describe(installation, description)?)
+    write_toml(&run, "admin.toml", &administrator(server, &host, &description))?;
+    write_toml(&run, "handover.toml", &handover::describe(server, description)?)
 }
 
 fn write_toml(dir: &Path, name: &str, table: &Table) -> Result<()> {
     directory::write(dir, name, &format!("{HEADER}{}", toml::to_string_pretty(table)?))
 }
 
-fn configuration(
-    installation: &Installation,
-    host: &OneHost,
-    process: &Process,
-    session_key: &str,
-) -> Table {
+fn configuration(server: &Server, host: &OneHost, process: &Process, session_key: &str) -> Table {
     let Process { name, service, keys } = process;
-    let tls = installation.path(&format!("run/{name}"));
-    let mut file = host.process(*service, &tls, &installation.path("run/access.toml"), session_key);
-    set(&mut file, &[service.name(), "listen"], installation.address(name));
+    let tls = server.installation.path(&format!("run/{name}"));
+    let mut file =
+        host.process(*service, &tls, &server.installation.path("run/access.toml"), session_key);
+    set(&mut file, &[service.name(), "listen"], server.installation.address(name));
     // The description has this key if any queue does.
     if let Some(Value::Table(ingest)) = file.get_mut("ingest") {
         ingest.remove("track_history");
@@ -59,12 +55,12 @@ fn configuration(
 }
 
 /// Unlike the administrator of a cluster, this one shares a disk with the services.
-fn administrator(installation: &Installation, host: &OneHost, description: &Table) -> Table {
-    let mut file = host.administrator(&installation.path("run/admin"));
-    set(&mut file, &["client", "monitor"], monitors(installation));
-    set(&mut file, &["search", "search"], installation.url("search"));
-    set(&mut file, &["console", "alerts"], installation.url("alerts"));
-    set(&mut file, &["console", "public_url"], installation.settings.public_url());
+fn administrator(server: &Server, host: &OneHost, description: &Table) -> Table {
+    let mut file = host.administrator(&server.installation.path("run/admin"));
+    set(&mut file, &["client", "monitor"], server.installation.monitors(|_| true));
+    set(&mut file, &["search", "search"], server.installation.url("search"));
+    set(&mut file, &["console", "alerts"], server.installation.url("alerts"));
+    set(&mut file, &["console", "public_url"], server.settings.public_url());
     for (service, path) in [
         ("warehouse", ["warehouse", "at"]),
         ("warehouse", ["sql", "at"]),
@@ -79,10 +75,10 @@ fn administrator(installation: &Installation, host: &OneHost, description: &Tabl
 }
 
 /// Replaces the certificates that are missing, invalid or due. Their holders reload them.
-fn renew(installation: &Installation) -> Result<Credentials> {
-    let mut credentials = Credentials::open(&installation.dir.join("ca"))?;
-    let run = installation.dir.join("run");
-    for process in &installation.processes {
+fn renew(server: &Server) -> Result<Credentials> {
+    let mut credentials = Credentials::open(&server.installation.dir.join("ca"))?;
+    let run = server.installation.dir.join("run");
+    for process in &server.processes {
         credentials.provide(&run.join(&process.name), process.service)?;
     }
     credentials.provide_administrator(&run.join("admin"))?;
@@ -90,10 +86,10 @@ fn renew(installation: &Installation) -> Result<Credentials> {
 }
 
 /// Renews the certificates until the future is dropped.
-pub(super) async fn keep_renewing(installation: &Installation) {
+pub(super) async fn keep_renewing(server: &Server) {
     loop {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
-        if let Err(error) = renew(installation) {
+        if let Err(error) = renew(server) {
             tracing::error!(error = format!("{error:#}"), "cannot renew the internal certificates");
         }
     }
@@ -110,13 +106,13 @@ mod tests {
 
     /// Returns the own table of each process.
     fn tables(text: &str) -> BTreeMap<String, Value> {
-        let installation = Installation::example(text).unwrap();
-        let host = OneHost::new(&describe(&installation)).unwrap();
+        let server = Server::example(text).unwrap();
+        let host = OneHost::new(&describe(&server)).unwrap();
         let table = |process: &Process| {
-            let file = configuration(&installation, &host, process, "key");
+            let file = configuration(&server, &host, process, "key");
             (process.name.clone(), file[process.service.name()].clone())
         };
-        installation.processes.iter().map(table).collect()
+        server.processes.iter().map(table).collect()
     }
 
     #[test]
@@ -150,8 +146,7 @@ mod tests {
         let tables = tables(&tracking);
         assert_eq!(tables["ingest-west"]["track_history"].as_bool(), Some(true));
         assert_eq!(tables["ingest"].get("track_history"), None);
-        let described =
-            |text: &str| describe(&Installation::example(text).unwrap())["ingest"].clone();
+        let described = |text: &str| describe(&Server::example(text).unwrap())["ingest"].clone();
         assert_eq!(described(&tracking).get("track_history"), Some(&Value::Boolean(true)));
         assert_eq!(described(queues).get("track_history"), None);
     }
@@ -165,8 +160,8 @@ mod tests {
             ("serve.sources.east.url = 'a'", "pull-east", "east"),
         ] {
             assert_eq!(tables(text)[process]["source"].as_str(), Some(source));
-            let installation = Installation::example(text).unwrap();
-            let handover = handover::describe(&installation, describe(&installation)).unwrap();
+            let server = Server::example(text).unwrap();
+            let handover = handover::describe(&server, describe(&server)).unwrap();
             assert_eq!(handover["tables"]["pull"]["source"].as_str(), Some(source));
             assert_eq!(handover["pulled"], Value::from(vec![source]));
         }
@@ -175,13 +170,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_running_server_replaces_only_the_certificates_that_need_it() {
         let dir = tempfile::tempdir().unwrap();
-        let mut installation = Installation::example("").unwrap();
-        installation.dir = dir.path().to_owned();
-        renew(&installation).unwrap();
+        let mut server = Server::example("").unwrap();
+        server.installation.dir = dir.path().to_owned();
+        renew(&server).unwrap();
         let path = |name: &str| dir.path().join("run").join(name).join("tls.crt");
         let valid = fs::read(path("node")).unwrap();
         fs::write(path("search"), "").unwrap();
-        let renewing = tokio::time::timeout(RENEWAL_INTERVAL * 2, keep_renewing(&installation));
+        let renewing = tokio::time::timeout(RENEWAL_INTERVAL * 2, keep_renewing(&server));
         renewing.await.unwrap_err();
         assert_eq!(fs::read(path("node")).unwrap(), valid);
         assert!(fs::read_to_string(path("search")).unwrap().contains("BEGIN CERTIFICATE"));

@@ -3,32 +3,33 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
+use platbook_installation::Service;
 use toml::{Table, Value};
 
-use super::installation::Installation;
+use super::server::Server;
 use super::settings::InvalidSettings;
-use crate::setup::{Handover, Service, set};
+use crate::setup::{Handover, set};
 
 /// Keys that `setup` derives from its own hosts, or that only this supervisor can honour.
 const OWN_KEYS: [&str; 6] = ["cache", "configuration_plan", "data", "keys", "monitor", "readdress"];
 
 /// Returns the settings that stay valid in a cluster.
-pub(super) fn describe(installation: &Installation, mut tables: Table) -> Result<Table> {
+pub(super) fn describe(server: &Server, mut tables: Table) -> Result<Table> {
     tables.retain(|name, _| name != "hosts" && name != "ports");
     for keys in tables.iter_mut().filter_map(|(_, keys)| keys.as_table_mut()) {
         keys.retain(|key, _| !OWN_KEYS.contains(&key));
     }
-    let services: Vec<_> = installation.processes.iter().map(|one| one.service).collect();
-    for source in installation.processes.iter().filter(|one| one.is_source()) {
+    let services: Vec<_> = server.processes.iter().map(|one| one.service).collect();
+    for source in server.processes.iter().filter(|one| one.is_source()) {
         if services.iter().filter(|service| **service == source.service).count() == 1 {
             set(&mut tables, &[source.service.name()], source.keys.clone());
         }
     }
     tables.retain(|_, keys| *keys != Value::Table(Table::new()));
-    let pullers = installation.processes.iter().filter(|one| one.service == Service::Pull);
+    let pullers = server.processes.iter().filter(|one| one.service == Service::Pull);
     let pulled = pullers.filter_map(|one| one.keys["source"].as_str().map(String::from)).collect();
-    let dir = installation.dir.clone();
-    let generation = installation.generation.clone();
+    let dir = server.installation.dir.clone();
+    let generation = server.generation.clone();
     Ok(Table::try_from(Handover { dir, generation, services, pulled, tables })?)
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 
-use super::installation::Installation;
+use super::server::Server;
 use super::settings::Settings;
 use crate::setup::set;
 
@@ -53,12 +53,12 @@ pub(super) fn make_paths_absolute(settings: &mut Settings) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn configure(installation: &Installation, tables: &mut Table) {
-    let settings = &installation.settings;
+pub(super) fn configure(server: &Server, tables: &mut Table) {
+    let settings = &server.settings;
     if settings.behind_proxy {
         set(tables, &["console", "behind_proxy"], true);
     } else if settings.domain.is_some() && settings.certificate.is_none() {
-        set(tables, &["console", "acme_data"], installation.path("acme"));
+        set(tables, &["console", "acme_data"], server.installation.path("acme"));
     }
     for (key, value) in [
         ("acme_directory", &settings.acme_directory),
@@ -83,7 +83,7 @@ mod tests {
             ("certificate = '/a'", "certificate = '/a'", "[::]:443"),
             ("behind_proxy = true", "behind_proxy = true", "127.0.0.1:8083"),
         ] {
-            let server = Installation::example(&format!("[serve]\ndomain = 'a.example'\n{keys}"));
+            let server = Server::example(&format!("[serve]\ndomain = 'a.example'\n{keys}"));
             let server = server.unwrap();
             let mut tables = Table::new();
             configure(&server, &mut tables);

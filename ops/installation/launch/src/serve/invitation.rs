@@ -6,23 +6,23 @@ use anyhow::{Result, ensure};
 use platbook_program::output;
 use tokio::time::{sleep, timeout};
 
-use super::installation::Installation;
+use super::server::Server;
 
 const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Prints a new link, unless the installation has an administrator.
-pub(super) async fn print(installation: &Installation) {
-    while let Err(error) = try_print(installation).await {
+pub(super) async fn print(server: &Server) {
+    while let Err(error) = try_print(server).await {
         tracing::warn!(error = format!("{error:#}"), "cannot invite the first administrator yet");
         sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn try_print(installation: &Installation) -> Result<()> {
-    let mut command = installation.command(&["console", "invite", "--first"]);
+async fn try_print(server: &Server) -> Result<()> {
+    let mut command = server.command(&["console", "invite", "--first"]);
     // The console's own configuration also names the administrators of `--administrator`.
-    command.env("PLATBOOK_CONFIG", installation.path("run/console/platbook.toml"));
+    command.env("PLATBOOK_CONFIG", server.installation.path("run/console/platbook.toml"));
     let ended = timeout(ATTEMPT_MAX, command.output()).await??;
     ensure!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr).trim());
     match String::from_utf8_lossy(&ended.stdout).trim() {

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use platbook_installation::Service;
 use toml::Table;
 
-use super::installation::Installation;
-use crate::setup::{Service, set};
+use super::server::Server;
+use crate::setup::set;
 
 /// The node gets one of this many parts of the budget.
 pub const NODE_DIVISOR: i64 = 4;
@@ -21,14 +22,14 @@ pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Lets an ingester hold a few batches of the largest messages.
 const QUEUE_BYTES_MIN: i64 = 64 << 20;
 
-pub(super) fn configure(installation: &Installation, tables: &mut Table) {
-    let mib = installation.settings.memory_mib();
+pub(super) fn configure(server: &Server, tables: &mut Table) {
+    let mib = server.settings.memory_mib();
     let bytes = i64::from(mib) << 20;
     set(tables, &["node", "memory_max"], bytes / NODE_DIVISOR);
     set(tables, &["sql", "memory_mib"], mib / 8);
     set(tables, &["router", "limits", "request_bytes_in_flight_max"], bytes / 32);
     set(tables, &["router", "limits", "cache_bytes_max"], bytes / CACHE_DIVISOR);
-    let queues = installation.processes.iter().filter(|one| one.service == Service::Ingest).count();
+    let queues = server.processes.iter().filter(|one| one.service == Service::Ingest).count();
     if let Some(share) = (bytes / 16).checked_div(queues as i64) {
         set(tables, &["ingest", "held_bytes_max"], share.max(QUEUE_BYTES_MIN));
     }

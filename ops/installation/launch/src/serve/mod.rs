@@ -1,6 +1,6 @@
 //! `platbook serve`: runs the store and every service on one server, from one [`directory`].
 //!
-//! The [`settings`] and [`ports`] make an [`installation`]. Its [`description`] has the form that
+//! The [`settings`] and [`ports`] make a [`server`]. Its [`description`] has the form that
 //! `platbook setup` reads, with shares of the [`memory`] budget, and yields the [`generated`] files
 //! and certificates. Every server is a child process, which listens on loopback and requires a
 //! certificate; only the console has a public port. Other commands reach them by [`discovery`].
@@ -15,11 +15,11 @@ mod environment;
 mod generated;
 mod handover;
 mod https;
-mod installation;
 mod invitation;
 pub mod memory;
 mod ports;
 mod programs;
+mod server;
 mod settings;
 mod summary;
 mod trials;
@@ -36,8 +36,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::backup::restore::{self, RestoreArgs};
 use self::directory::Directory;
-use self::installation::{Installation, Stage};
 use self::programs::Programs;
+use self::server::{Server, Stage};
 pub use self::settings::InvalidSettings;
 use self::settings::Settings;
 pub use self::upgrade::DERIVED_RETENTION_HOURS;
@@ -124,40 +124,40 @@ async fn serve(
 ) -> Result<()> {
     handover::refuse_adopted(dir)?;
     let flags = restore::prepare(dir, &args.restore, &args.settings).await?;
-    let mut installation = Installation::open(dir, &flags, config, release).await?;
-    installation.generation = backup::generation(dir)?;
+    let mut server = Server::open(dir, &flags, config, release).await?;
+    server.generation = backup::generation(dir)?;
     // This also checks the settings, which must be valid before the history moves.
-    generated::write(&installation)?;
+    generated::write(&server)?;
     if args.prepare {
-        trials::console(&installation).await?;
+        trials::console(&server).await?;
     }
-    trials::relay(&installation).await?;
-    if backup::begin(&mut installation).await? {
-        generated::write(&installation)?;
+    trials::relay(&server).await?;
+    if backup::begin(&mut server).await? {
+        generated::write(&server)?;
     }
-    let installation = &installation;
+    let server = &server;
     // Settings that were refused above must not replace those of the last start.
-    settings::save(dir, &installation.file)?;
-    upgrade::begin(installation, release)?;
+    settings::save(dir, &server.file)?;
+    upgrade::begin(server, release)?;
 
-    supervisor.start(installation.commands(Stage::Node))?;
-    wait_for(installation, supervisor, "node").await?;
-    supervisor.start(installation.commands(Stage::Router))?;
-    wait_for(installation, supervisor, "router").await?;
-    supervisor.during(backup::finish(installation)).await?;
+    supervisor.start(server.commands(Stage::Node))?;
+    wait_for(server, supervisor, "node").await?;
+    supervisor.start(server.commands(Stage::Router))?;
+    wait_for(server, supervisor, "router").await?;
+    supervisor.during(backup::finish(server)).await?;
     if args.prepare {
-        return output::line(&summary::prepared(installation));
+        return output::line(&summary::prepared(server));
     }
 
     discovery::register(dir);
-    supervisor.start(installation.commands(Stage::Services))?;
-    supervisor.start(installation.commands(Stage::Writers))?;
-    wait_for(installation, supervisor, "alerts").await?;
-    wait_for(installation, supervisor, "console").await?;
-    output::line(&summary::serving(installation))?;
+    supervisor.start(server.commands(Stage::Services))?;
+    supervisor.start(server.commands(Stage::Writers))?;
+    wait_for(server, supervisor, "alerts").await?;
+    wait_for(server, supervisor, "console").await?;
+    output::line(&summary::serving(server))?;
 
-    let mut tasks = pin!(while_serving(installation));
-    let mut watch = memory::Watch::new(installation.settings.memory_mib());
+    let mut tasks = pin!(while_serving(server));
+    let mut watch = memory::Watch::new(server.settings.memory_mib());
     while supervisor.during(timeout(memory::WATCH_INTERVAL, &mut tasks)).await.is_err() {
         watch.check(supervisor.running());
     }
@@ -165,26 +165,23 @@ async fn serve(
 }
 
 /// Runs the background tasks forever. They log their errors, which never stop the server.
-async fn while_serving(installation: &Installation) {
+async fn while_serving(server: &Server) {
     tokio::join!(
-        invitation::print(installation),
-        trials::report_certificate(installation),
-        upgrade::finish(installation),
+        invitation::print(server),
+        trials::report_certificate(server),
+        upgrade::finish(server),
         // This one never ends.
-        generated::keep_renewing(installation),
+        generated::keep_renewing(server),
     );
 }
 
 /// Waits until a process answers. There is no deadline, because a recovery must not be cut short.
-async fn wait_for(
-    installation: &Installation,
-    supervisor: &mut Supervisor,
-    name: &str,
-) -> Result<()> {
-    let prober = Prober::new(&installation.client()?)?;
-    let target = Target::parse(&format!("{name}={}", installation.url(name)))?;
+async fn wait_for(server: &Server, supervisor: &mut Supervisor, name: &str) -> Result<()> {
+    let prober = Prober::new(&server.client()?)?;
+    let target = Target::parse(&format!("{name}={}", server.installation.url(name)))?;
     // Members can sign in while alerts catches up, and only the router knows if the store serves.
-    let is_early = matches!(name, "alerts" | "node") || restore::is_under_way(&installation.dir)?;
+    let is_early =
+        matches!(name, "alerts" | "node") || restore::is_under_way(&server.installation.dir)?;
     let path = if is_early { "/healthz" } else { "/readyz" };
     let mut reported_at = Instant::now();
     loop {

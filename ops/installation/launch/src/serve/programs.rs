@@ -17,8 +17,7 @@ use super::environment::Variables;
 use crate::siblings::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, Sibling, WAREHOUSE};
 
 /// The services that are separate executables.
-pub(super) const SERVICES: [Sibling; 8] =
-    [ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE];
+const SERVICES: [Sibling; 8] = [ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE];
 /// An installation is taken to be complete once no program has changed for this time.
 const QUIET: Duration = Duration::from_secs(2);
 const INSTALLATION_MAX: Duration = Duration::from_secs(30);

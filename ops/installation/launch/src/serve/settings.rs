@@ -8,13 +8,14 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use platbook_installation::Service;
 use platbook_parser::Zone;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::{directory, https, memory};
 use crate::certs::files;
-use crate::setup::{Service, set};
+use crate::setup::set;
 
 pub(super) const FILE: &str = "serve.toml";
 const HTTPS_PORT: u16 = 443;

@@ -11,7 +11,7 @@ use platbook_program::run::EXIT_USAGE;
 use tokio::time::{sleep, timeout};
 use toml::Table;
 
-use super::installation::Installation;
+use super::server::Server;
 use super::settings::{self, InvalidSettings};
 use crate::probe::{Prober, Target};
 
@@ -26,9 +26,10 @@ struct Lack {
 }
 
 /// Runs the `probe` subcommand of a service with that service's configuration.
-async fn probe(installation: &Installation, service: &str, flags: &[&str]) -> Option<Lack> {
-    let mut command = installation.command(&[service, "probe"]);
-    command.env("PLATBOOK_CONFIG", installation.path(&format!("run/{service}/platbook.toml")));
+async fn probe(server: &Server, service: &str, flags: &[&str]) -> Option<Lack> {
+    let mut command = server.command(&[service, "probe"]);
+    command
+        .env("PLATBOOK_CONFIG", server.installation.path(&format!("run/{service}/platbook.toml")));
     command.args(flags).env("PLATBOOK_LOG", "error");
     let ended = timeout(PROBE_MAX, command.output()).await;
     match ended.unwrap_or_else(|elapsed| Err(elapsed.into())) {
@@ -43,8 +44,8 @@ async fn probe(installation: &Installation, service: &str, flags: &[&str]) -> Op
 }
 
 /// Tries a new backup location.
-pub(super) async fn backup(installation: &Installation, location: &str) -> Result<()> {
-    match probe(installation, "backup", &["--to", location]).await {
+pub(super) async fn backup(server: &Server, location: &str) -> Result<()> {
+    match probe(server, "backup", &["--to", location]).await {
         Some(Lack { reason, is_permanent: true }) => {
             Err(anyhow!("--backup: {reason}").context(InvalidSettings))
         }
@@ -55,26 +56,27 @@ pub(super) async fn backup(installation: &Installation, location: &str) -> Resul
 
 /// Checks what only the console can judge, such as the certificate files and the members. A start
 /// finds the same faults by running it.
-pub(super) async fn console(installation: &Installation) -> Result<()> {
+pub(super) async fn console(server: &Server) -> Result<()> {
     let refusal = |lack: Lack| Err(anyhow!(lack.reason).context(InvalidSettings));
-    probe(installation, "console", &[]).await.map_or(Ok(()), refusal)
+    probe(server, "console", &[]).await.map_or(Ok(()), refusal)
 }
 
 /// Tries the relay, unless the last start had the same one. It must run before the settings are
 /// saved.
-pub(super) async fn relay(installation: &Installation) -> Result<()> {
-    let saved = std::fs::read_to_string(installation.path(settings::FILE)).unwrap_or_default();
+pub(super) async fn relay(server: &Server) -> Result<()> {
+    let saved =
+        std::fs::read_to_string(server.installation.path(settings::FILE)).unwrap_or_default();
     let saved: Table = saved.parse().unwrap_or_default();
     let is_new = |key: &str| {
         ["serve", "alerts"].into_iter().any(|table| {
             let earlier = saved.get(table).and_then(|table| table.get(key));
-            installation.is_new || installation.key(table, key) != earlier
+            server.is_new || server.key(table, key) != earlier
         })
     };
-    let settings = &installation.settings;
-    if (settings.smtp.is_some() || installation.key("alerts", "smtp").is_some())
+    let settings = &server.settings;
+    if (settings.smtp.is_some() || server.key("alerts", "smtp").is_some())
         && ["smtp", "from", "domain"].into_iter().any(is_new)
-        && let Some(Lack { reason, is_permanent }) = probe(installation, "alerts", &[]).await
+        && let Some(Lack { reason, is_permanent }) = probe(server, "alerts", &[]).await
     {
         // This is a malformed URL or sender, never a reply of the relay.
         if is_permanent {
@@ -87,14 +89,14 @@ pub(super) async fn relay(installation: &Installation) -> Result<()> {
 
 /// Reports on the certificate until it is in order. Without one, nobody could open the page that
 /// has the other findings.
-pub(super) async fn report_certificate(installation: &Installation) {
-    if installation.settings.domain.is_none() || installation.settings.behind_proxy {
+pub(super) async fn report_certificate(server: &Server) {
+    if server.settings.domain.is_none() || server.settings.behind_proxy {
         return;
     }
     let mut reported = None;
     loop {
         // The console may be restarting, and the terminal may be gone.
-        match certificate_error(installation).await {
+        match certificate_error(server).await {
             Ok(None) => return drop(output::line("HTTPS is ready.")),
             Ok(Some(error)) if reported.as_ref() != Some(&error) => {
                 let _ = output::line(&format!("HTTPS is waiting for a certificate: {error}"));
@@ -106,9 +108,9 @@ pub(super) async fn report_certificate(installation: &Installation) {
     }
 }
 
-async fn certificate_error(installation: &Installation) -> Result<Option<String>> {
-    let target = Target::parse(&format!("console={}", installation.url("console")))?;
-    let response = Prober::new(&installation.client()?)?.get(&target, "/metrics").await;
+async fn certificate_error(server: &Server) -> Result<Option<String>> {
+    let target = Target::parse(&format!("console={}", server.installation.url("console")))?;
+    let response = Prober::new(&server.client()?)?.get(&target, "/metrics").await;
     let page = response.map_err(|_| anyhow!("no response"))?.into_body();
     let page = String::from_utf8_lossy(&page);
     if page.contains(&format!("\n{CERTIFICATE_METRIC} 0\n")) {

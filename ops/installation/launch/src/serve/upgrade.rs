@@ -14,7 +14,7 @@ use platbook_protocol::level::Level;
 use serde::{Deserialize, Serialize};
 
 use super::directory;
-use super::installation::{Installation, stdout_of};
+use super::server::{Server, stdout_of};
 use crate::certs::files;
 
 pub(super) const FILE: &str = "release.json";
@@ -73,8 +73,8 @@ pub(super) fn derived_retention_hours(
 }
 
 /// Does what must precede the start of any process.
-pub(super) fn begin(installation: &Installation, release: &str) -> Result<()> {
-    match switch(&installation.dir, release, installation.is_new)? {
+pub(super) fn begin(server: &Server, release: &str) -> Result<()> {
+    match switch(&server.installation.dir, release, server.is_new)? {
         Some(previous) => output::line(&format!("Changing from release {previous} to {release}.")),
         None => Ok(()),
     }
@@ -115,24 +115,25 @@ fn keep_users(dir: &Path, previous: &str, release: &str) -> Result<()> {
 }
 
 /// Does the remaining steps while the server serves.
-pub(super) async fn finish(installation: &Installation) {
+pub(super) async fn finish(server: &Server) {
     let mut pause = RETRY_INTERVAL_MIN;
-    while let Err(error) = try_finish(installation).await {
+    while let Err(error) = try_finish(server).await {
         tracing::warn!(error = format!("{error:#}"), "a step of the upgrade failed; retrying");
         tokio::time::sleep(pause).await;
         pause = RETRY_INTERVAL_MAX.min(pause * 4);
     }
 }
 
-async fn try_finish(installation: &Installation) -> Result<()> {
-    let mut record = Record::read(&installation.dir)?.context("the release is not recorded")?;
+async fn try_finish(server: &Server) -> Result<()> {
+    let mut record =
+        Record::read(&server.installation.dir)?.context("the release is not recorded")?;
     while let Some(words) = STEPS.get(record.steps_done) {
-        stdout_of(installation.command(words)).await?;
+        stdout_of(server.command(words)).await?;
         record.steps_done += 1;
-        record.write(&installation.dir)?;
+        record.write(&server.installation.dir)?;
         output::line(&format!("Upgrade step done: {}", words.join(" ")))?;
     }
-    let status = installation.client()?.connect()?.admin().cluster_status().await?;
+    let status = server.client()?.connect()?.admin().cluster_status().await?;
     if status.format.is_some_and(|format| format < Level::NEWEST.0) {
         output::line(
             "You can still roll back. To enable the new format, which ends that, run \

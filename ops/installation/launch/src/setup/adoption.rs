@@ -8,12 +8,12 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use platbook_installation::Service;
 use platbook_program::output;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::config::{edit_strings, merge, set};
-use super::service::Service;
 use super::site::{Site, is_bucket};
 use crate::certs::files;
 

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use platbook_installation::Service;
 use serde_json::json;
 use toml::{Table, Value};
 
-use super::service::Service;
 use super::site::{Site, is_bucket};
 use super::{RESTORE, permissions};
 
@@ -219,21 +219,12 @@ fn urls(site: &Site, service: Service, near: &str) -> Vec<String> {
     hosts.into_iter().map(|host| site.url(service, host)).collect()
 }
 
-/// Returns `NAME=URL` for every process except the nodes, which the routers report.
+/// Returns `NAME=URL` for every process that has metrics, unless its URL is among `except`.
 fn monitors(site: &Site, except: &[String]) -> Vec<String> {
-    let mut pairs = Vec::new();
-    for (service, host) in site.processes() {
-        let url = site.url(service, host);
-        if service != Service::Node && service.has_metrics() && !except.contains(&url) {
-            pairs.push(monitor(site, service, host, &url));
-        }
-    }
-    pairs
-}
-
-fn monitor(site: &Site, service: Service, host: &str, url: &str) -> String {
-    let suffix = if site.count(service) > 1 { format!("-{host}") } else { String::new() };
-    format!("{service}{suffix}={url}")
+    let installation = site.installation();
+    installation.monitors(|part| {
+        part.service.has_metrics() && !except.contains(&installation.url(&part.name))
+    })
 }
 
 /// Returns the configuration of the administrator, whose certificate is in `tls`.
@@ -242,9 +233,8 @@ pub(super) fn administrator(site: &Site, tls: &str) -> Table {
     set(&mut file, &["client", "router"], urls(site, Service::Router, ""));
     set(&mut file, &["client", "tls"], tls);
     let mut monitored = monitors(site, &[]);
-    for host in site.hosts_of(Service::Sql).into_iter().filter(|_| site.relayed_sql().is_none()) {
-        let url = format!("postgresql://{}", site.address(Service::Sql, host));
-        monitored.push(monitor(site, Service::Sql, host, &url));
+    if site.relayed_sql().is_none() {
+        monitored.extend(site.installation().monitors(|part| part.service == Service::Sql));
     }
     set(&mut file, &["client", "monitor"], monitored);
     if site.restore.is_some() {

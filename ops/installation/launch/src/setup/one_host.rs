@@ -6,11 +6,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use platbook_installation::Service;
 use platbook_tls::Role;
 use toml::Table;
 
 use super::config::{self, set};
-use super::service::Service;
 use super::site::Site;
 use super::{check, permissions, session_key, state};
 use crate::certs::{Provisioner, ProvisionerArgs};

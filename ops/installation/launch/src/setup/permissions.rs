@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use platbook_installation::Service;
 use platbook_tls::Role;
 
 use super::RESTORE;
-use super::service::Service;
 use super::site::Site;
 
 /// The chart's `files/permissions.json` is a link to this file.

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use platbook_installation::Service;
 
-use super::service::Service;
 use super::site::Site;
 use super::state::{TAKEOVER, entries, remove};
 use super::{MEMBER_FILE, RESTORE};

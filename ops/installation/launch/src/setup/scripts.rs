@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use anyhow::Result;
+use platbook_installation::Service;
 
-use super::service::Service;
 use super::site::Site;
 use super::{HEADER, state, write};
 

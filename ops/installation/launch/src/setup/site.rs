@@ -6,10 +6,9 @@ use std::num::{NonZeroU16, NonZeroU32};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use platbook_installation::{Installation, Part, Service};
 use serde::Deserialize;
 use toml::{Table, Value};
-
-use super::service::Service;
 
 /// Keys that follow from the hosts, or that would turn off authentication.
 const RESERVED_KEYS: [&str; 11] = [
@@ -262,6 +261,20 @@ impl Site {
         }
         all.sort_unstable();
         all
+    }
+
+    /// Returns the processes with their addresses. Replicas are named after their hosts.
+    pub(super) fn installation(&self) -> Installation {
+        let part = |(service, host): (Service, &str)| {
+            let suffix = if self.count(service) > 1 { format!("-{host}") } else { String::new() };
+            Part {
+                name: format!("{service}{suffix}"),
+                service,
+                address: self.address(service, host),
+            }
+        };
+        let parts = self.processes().into_iter().map(part).collect();
+        Installation::secured(Path::new(Service::STATE_ROOT), parts)
     }
 
     pub(super) fn hosts_of(&self, service: Service) -> Vec<&str> {

@@ -15,10 +15,10 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use platbook_installation::Service;
 use serde::{Deserialize, Serialize};
 
 use super::formation::{Formation, Progress};
-use super::service::Service;
 use super::site::Site;
 use crate::certs::files;
 

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::service::Service;
+use platbook_installation::Service;
+
 use super::site::Site;
 
 const TEMPLATE: &str = include_str!("platbook@.service");

@@ -17,7 +17,7 @@ use serde_json::json;
 use toml::Table;
 
 use self::record::{Claim, Record};
-use super::installation::{Installation, bare_command, stdout_of};
+use super::server::{Server, bare_command, stdout_of};
 use super::settings::InvalidSettings;
 use super::{directory, trials};
 use crate::setup::set;
@@ -34,10 +34,10 @@ pub(super) fn generation(dir: &Path) -> Result<Option<String>> {
     Ok(Record::read(dir)?.claim.map(|claim| claim.path()))
 }
 
-pub(super) fn configure(installation: &Installation, tables: &mut Table) {
-    let Some(generation) = &installation.generation else { return };
+pub(super) fn configure(server: &Server, tables: &mut Table) {
+    let Some(generation) = &server.generation else { return };
     set(tables, &["backup", "to"], format!("{generation}/listings"));
-    set(tables, &["backup", "configuration_plan"], installation.path(PLAN));
+    set(tables, &["backup", "configuration_plan"], server.installation.path(PLAN));
     set(tables, &["alerts", "backup_dir"], format!("{generation}/users"));
     set(tables, &["warehouse", "to"], format!("{generation}/history"));
     set(tables, &["warehouse", "off_host"], true);
@@ -53,17 +53,17 @@ fn normalize(location: &str, base: &Path) -> String {
 }
 
 /// Ensures that the server has a generation in `--backup`. Returns whether that is a new one.
-pub(super) async fn begin(installation: &mut Installation) -> Result<bool> {
-    let dir = &installation.dir;
+pub(super) async fn begin(server: &mut Server) -> Result<bool> {
+    let dir = &server.installation.dir;
     let mut record = Record::read(dir)?;
-    let location = installation.settings.backup.as_ref().map(|backup| normalize(backup, dir));
-    check(installation, location.as_deref()).context(InvalidSettings)?;
+    let location = server.settings.backup.as_ref().map(|backup| normalize(backup, dir));
+    check(server, location.as_deref()).context(InvalidSettings)?;
     let Some(location) = location else { return Ok(false) };
     if let Some(claim) = record.claim.as_ref().filter(|claim| claim.location == location) {
         check_mount(&claim.path(), &record.server)?;
         return Ok(false);
     }
-    trials::backup(installation, &location).await?;
+    trials::backup(server, &location).await?;
     // The server's ID must be durable before the location knows it.
     record.write(dir)?;
     let claimed = claim(dir, &record, &location).await;
@@ -74,7 +74,7 @@ pub(super) async fn begin(installation: &mut Installation) -> Result<bool> {
         directory::write(dir, KEY_FILE, &format!("{key}\n"))?;
         record.key = Some(key);
     }
-    installation.generation = Some(claim.path());
+    server.generation = Some(claim.path());
     record.claim = Some(claim);
     record.write(dir)?;
     Ok(true)
@@ -114,18 +114,18 @@ fn create_history(dir: &Path, generation: Option<&str>) -> Result<()> {
     std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))
 }
 
-fn check(installation: &Installation, location: Option<&str>) -> Result<()> {
+fn check(server: &Server, location: Option<&str>) -> Result<()> {
     let Some(location) = location else {
         let refusal = |path| Err(anyhow!("the history is in {path}, so --backup must stay set"));
-        return installation.generation.as_ref().map_or(Ok(()), refusal);
+        return server.generation.as_ref().map_or(Ok(()), refusal);
     };
     let path = Path::new(location);
     ensure!(
-        !path.starts_with(&installation.dir) || path.iter().any(|name| name == ".."),
+        !path.starts_with(&server.installation.dir) || path.iter().any(|name| name == ".."),
         "--backup must be outside the data directory"
     );
     ensure!(
-        installation.key("alerts", "backup_dir").is_none(),
+        server.key("alerts", "backup_dir").is_none(),
         "remove `backup_dir` from [alerts]: a restore looks for users' data in --backup"
     );
     Ok(())
@@ -150,12 +150,12 @@ async fn claim(dir: &Path, record: &Record, location: &str) -> Result<Claim> {
 }
 
 /// Completes any restore, and a new generation. The store runs, but no service does.
-pub(super) async fn finish(installation: &Installation) -> Result<()> {
-    let dir = &installation.dir;
+pub(super) async fn finish(server: &Server) -> Result<()> {
+    let dir = &server.installation.dir;
     let mut record = Record::read(dir)?;
-    create_history(dir, installation.generation.as_deref())?;
+    create_history(dir, server.generation.as_deref())?;
     let Some(claim) = &mut record.claim else { return Ok(()) };
-    let files = files::select(dir, &installation.file);
+    let files = files::select(dir, &server.file);
     let plan = json!({
         "generation": claim.path(), "key": record.key, "dir": dir, "files": files,
         "optional_files": [files::SAVED_MAPPINGS],
@@ -165,7 +165,7 @@ pub(super) async fn finish(installation: &Installation) -> Result<()> {
         return Ok(());
     }
     if let Some(restore) = record.restore.take() {
-        let loaded = restore::load(installation, &restore, &claim.path()).await;
+        let loaded = restore::load(server, &restore, &claim.path()).await;
         loaded.context("the restore is unfinished, and the next start continues it")?;
     }
     stdout_of(bare_command(dir, &["backup", "generation", "finish", PLAN])?).await?;
@@ -178,18 +178,18 @@ pub(super) async fn finish(installation: &Installation) -> Result<()> {
 }
 
 /// Returns what a lost disk would still destroy, as lines of the summary.
-pub(super) fn gaps(installation: &Installation) -> String {
-    let Some(generation) = &installation.generation else { return String::new() };
+pub(super) fn gaps(server: &Server) -> String {
+    let Some(generation) = &server.generation else { return String::new() };
     let mut gaps = Vec::new();
-    if installation.dir.join(KEY_FILE).exists() {
-        let key = installation.path(KEY_FILE);
+    if server.installation.dir.join(KEY_FILE).exists() {
+        let key = server.installation.path(KEY_FILE);
         gaps.push(format!("a restore needs {key}; move that file off this server"));
     }
     let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
-    if device(Path::new(generation)) == device(&installation.dir) {
+    if device(Path::new(generation)) == device(&server.installation.dir) {
         gaps.push("the backup is on the same disk as the data".to_string());
     }
-    let photos = installation.processes.iter().filter_map(|one| one.keys.get("photos")?.as_str());
+    let photos = server.processes.iter().filter_map(|one| one.keys.get("photos")?.as_str());
     for dir in photos.filter(|photos| !photos.starts_with("s3://")) {
         gaps.push(format!("the photos in {dir} are not part of the backup"));
     }

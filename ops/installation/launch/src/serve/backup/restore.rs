@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::files::{self, Bundle};
 use super::record::{self, GENERATION, Record, Restore};
-use crate::serve::installation::{Installation, bare_command, stdout_of};
+use crate::serve::server::{Server, bare_command, stdout_of};
 use crate::serve::settings::{self, InvalidSettings, Settings};
 
 const CONFIGURATION: &str = "configuration";
@@ -121,28 +121,26 @@ async fn begin(dir: &Path, args: &RestoreArgs, given: &str, record: &mut Record)
 }
 
 /// Restores users' data and the listings, and backs those up to the new `generation`.
-pub(super) async fn load(
-    installation: &Installation,
-    restore: &Restore,
-    generation: &str,
-) -> Result<()> {
-    let run = async |words: &[&str]| stdout_of(installation.command(words)).await;
+pub(super) async fn load(server: &Server, restore: &Restore, generation: &str) -> Result<()> {
+    let run = async |words: &[&str]| stdout_of(server.command(words)).await;
     // The database appears only once it is complete.
-    if restore.includes("users") && !installation.dir.join("alerts/alerts.redb").try_exists()? {
+    if restore.includes("users")
+        && !server.installation.dir.join("alerts/alerts.redb").try_exists()?
+    {
         let from = format!("--from={generation}/users");
         output::line(run(&["alerts", "restore", &from, "--data=alerts"]).await?.trim())?;
     }
-    let mut command = installation.command(&["restore", "--resume", "--scratch-dir=."]);
+    let mut command = server.command(&["restore", "--resume", "--scratch-dir=."]);
     // The deadline covers the elections of a store that has only just started.
     command.args([format!("--from={}/listings", restore.path()), "--deadline-ms=60000".into()]);
-    command.arg(format!("--memory-mib={}", installation.settings.memory_mib() / 4));
+    command.arg(format!("--memory-mib={}", server.settings.memory_mib() / 4));
     command.args(restore.at.iter().map(|at| format!("--at={at}")));
     command.args(restore.includes("history").then(|| format!("--forgotten={generation}/history")));
     output::line(stdout_of(command).await?.trim())?;
     // The new generation must be restorable from the moment at which it replaces the old one.
-    let mut backup = installation.command(&["backup", "--until-now"]);
+    let mut backup = server.command(&["backup", "--until-now"]);
     // As a server, this command ignores the `[client]` of the administrator's file.
-    backup.arg(format!("--to={generation}/listings")).envs(installation.client()?.env());
+    backup.arg(format!("--to={generation}/listings")).envs(server.client()?.env());
     stdout_of(backup).await?;
     output::line(&format!("Restored. The backup continues in {generation}."))
 }

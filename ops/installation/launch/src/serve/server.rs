@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use platbook_client::ClientFlags;
+use platbook_installation::{Installation, Part, Service};
 use platbook_program::parent;
 use platbook_program::screen::Screen;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -14,8 +15,9 @@ use toml::{Table, Value};
 
 use super::ports::{self, Ports};
 use super::settings::{self, InvalidSettings, Settings};
-use super::{programs, upgrade};
-use crate::setup::{HOST, Service};
+use super::upgrade;
+use crate::setup::HOST;
+use crate::siblings;
 
 /// The default name of the source in `[pull]`. It is stored in the listings, so it cannot change.
 const MAIN_SOURCE: &str = "main";
@@ -26,9 +28,9 @@ const SOURCE_BYTES_MAX: usize = 32;
 pub(super) const GENERATION_VARIABLE: &str = "PLATBOOK_SERVE_GENERATION";
 
 /// A server's directory and settings.
-pub(super) struct Installation {
-    /// An absolute path.
-    pub(super) dir: PathBuf,
+pub(super) struct Server {
+    /// Its directory is an absolute path.
+    pub(super) installation: Installation,
     pub(super) settings: Settings,
     /// The whole configuration file.
     pub(super) file: Table,
@@ -78,36 +80,35 @@ impl Process {
     }
 }
 
-impl Installation {
+impl Server {
     /// Reads the settings of a locked directory, and assigns the ports.
     pub(super) async fn open(
         dir: &Path,
         flags: &Settings,
         config: Option<&Path>,
         release: &str,
-    ) -> Result<Installation> {
+    ) -> Result<Server> {
         let (settings, file) = settings::read(dir, flags, config).context(InvalidSettings)?;
-        let mut own = Installation::new(dir, settings, file).context(InvalidSettings)?;
+        let mut own = Server::new(dir, settings, file).context(InvalidSettings)?;
         // An empty store would look healthy, and the services would discard their copies.
         ensure!(
             !own.is_new || !dir.join("search").try_exists()?,
             "the store in {} is missing; put it back, or restore a backup into a new directory",
-            own.path("node")
+            own.installation.path("node")
         );
-        for program in programs::SERVICES {
-            if own.processes.iter().any(|one| program.name.ends_with(one.service.name())) {
-                program.find()?;
-            }
+        for program in own.processes.iter().filter_map(|one| siblings::of(one.service)) {
+            program.find()?;
         }
         own.derived_retention_hours = upgrade::derived_retention_hours(dir, release, own.is_new)?;
         let names: Vec<&str> = own.processes.iter().map(|one| one.name.as_str()).collect();
-        own.ports = ports::assign(dir, &names, own.settings.listen().port(), own.is_new).await?;
+        let ports = ports::assign(dir, &names, own.settings.listen().port(), own.is_new).await?;
+        own.use_ports(ports);
         Ok(own)
     }
 
-    fn new(dir: &Path, settings: Settings, file: Table) -> Result<Installation> {
-        Ok(Installation {
-            dir: dir.to_owned(),
+    fn new(dir: &Path, settings: Settings, file: Table) -> Result<Server> {
+        Ok(Server {
+            installation: Installation::secured(dir, Vec::new()),
             is_new: !dir.join("node").try_exists()? || dir.join("node").read_dir()?.count() == 0,
             derived_retention_hours: None,
             processes: processes(&settings, &file)?,
@@ -121,11 +122,11 @@ impl Installation {
 
     /// Returns an installation in `/data` with the given configuration file.
     #[cfg(test)]
-    pub(super) fn example(text: &str) -> Result<Installation> {
+    pub(super) fn example(text: &str) -> Result<Server> {
         let file: Table = text.parse()?;
         let settings = file.get("serve").cloned().map(Value::try_into).transpose()?;
-        let mut own = Installation::new(Path::new("/data"), settings.unwrap_or_default(), file)?;
-        own.ports = own.processes.iter().map(|one| one.name.clone()).zip(1..).collect();
+        let mut own = Server::new(Path::new("/data"), settings.unwrap_or_default(), file)?;
+        own.use_ports(own.processes.iter().map(|one| one.name.clone()).zip(1..).collect());
         Ok(own)
     }
 
@@ -134,34 +135,28 @@ impl Installation {
         self.file.get(service)?.get(key)
     }
 
-    /// Returns the absolute path of a file in the directory.
-    pub(super) fn path(&self, name: &str) -> String {
-        self.dir.join(name).display().to_string()
-    }
-
-    /// Returns the address of one of the `processes`.
-    pub(super) fn address(&self, name: &str) -> String {
-        format!("{HOST}:{}", self.ports[name])
-    }
-
-    /// Returns the URL of one of the `processes`.
-    pub(super) fn url(&self, name: &str) -> String {
-        let scheme = if name == "sql" { "postgresql" } else { "https" };
-        format!("{scheme}://{}", self.address(name))
+    fn use_ports(&mut self, ports: Ports) {
+        let part = |Process { name, service, .. }: &Process| Part {
+            name: name.clone(),
+            service: *service,
+            address: format!("{HOST}:{}", ports[name]),
+        };
+        self.installation.parts = self.processes.iter().map(part).collect();
+        self.ports = ports;
     }
 
     /// Returns the administrator's connection to the store.
     pub(super) fn client(&self) -> Result<ClientFlags> {
-        let tls = Some(self.path("run/admin").parse()?);
+        let tls = Some(self.installation.path("run/admin").parse()?);
         let mut flags = ClientFlags { tls, ..ClientFlags::default() };
-        flags.config.router = self.url("router");
+        flags.config.router = self.installation.url("router");
         Ok(flags)
     }
 
     /// Returns a `platbook` command that runs as the administrator, and ends with this process.
     pub(super) fn command(&self, words: &[&str]) -> Command {
-        let mut command = isolated(&self.program, &self.dir, words);
-        command.env("PLATBOOK_CONFIG", self.path("run/admin.toml"));
+        let mut command = isolated(&self.program, &self.installation.dir, words);
+        command.env("PLATBOOK_CONFIG", self.installation.path("run/admin.toml"));
         command.envs(self.generation.iter().map(|path| (GENERATION_VARIABLE, path)));
         command
     }
@@ -171,7 +166,10 @@ impl Installation {
         let command = |Process { name, service, .. }: &Process| {
             let mut command = self.command(&[service.name()]);
             command.args((*service == Service::Sql).then_some("serve"));
-            command.env("PLATBOOK_CONFIG", self.path(&format!("run/{name}/platbook.toml")));
+            command.env(
+                "PLATBOOK_CONFIG",
+                self.installation.path(&format!("run/{name}/platbook.toml")),
+            );
             // By default, glibc keeps freed memory in up to eight heaps for each core.
             command.env("MALLOC_ARENA_MAX", "2");
             // One provider's credentials must not be sent to the providers of the named sources.
@@ -197,7 +195,7 @@ fn isolated(program: &Path, dir: &Path, words: &[&str]) -> Command {
     command
 }
 
-/// Like [`Installation::command`], for a step of the start that precedes the generated files.
+/// Like [`Server::command`], for a step of the start that precedes the generated files.
 pub(super) fn bare_command(dir: &Path, words: &[&str]) -> Result<Command> {
     let mut command = isolated(&std::env::current_exe()?, dir, words);
     // Without any configuration, the command would look for a server on this machine.
@@ -303,7 +301,7 @@ mod tests {
             ("[serve.sources.'../a']\nurl = 'a'", "letters and digits"),
             ("[serve.sources.a]\nurl = 'a'\ntls = 'b'", "remove `tls`"),
         ] {
-            let error = Installation::example(text).err().unwrap();
+            let error = Server::example(text).err().unwrap();
             assert!(format!("{error:#}").contains(expected), "{error:#}");
         }
     }

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// A command that runs as a server. A restart follows this order, so callers come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Service {
+#[allow(missing_docs, reason = "each variant is the name of its command")]
+pub enum Service {
     Node,
     Router,
     Ingest,
@@ -23,7 +24,10 @@ pub(crate) enum Service {
 }
 
 impl Service {
-    pub(crate) const ALL: [Service; 12] = [
+    /// The parent of the directories that systemd creates.
+    pub const STATE_ROOT: &str = "/var/lib/platbook";
+    /// Every service, in the order of a restart.
+    pub const ALL: [Service; 12] = [
         Service::Node,
         Service::Router,
         Service::Ingest,
@@ -38,7 +42,8 @@ impl Service {
         Service::Console,
     ];
 
-    pub(crate) fn name(self) -> &'static str {
+    /// Returns the name of its command, and of its table in a configuration file.
+    pub fn name(self) -> &'static str {
         match self {
             Service::Node => "node",
             Service::Router => "router",
@@ -56,7 +61,7 @@ impl Service {
     }
 
     /// Returns the port of the packaged configuration.
-    pub(crate) fn default_port(self) -> u16 {
+    pub fn default_port(self) -> u16 {
         match self {
             Service::Sql => 5433,
             Service::Node => 7001,
@@ -74,13 +79,18 @@ impl Service {
     }
 
     /// Returns whether the service has HTTP probes and metrics.
-    pub(super) fn has_metrics(self) -> bool {
+    pub fn has_metrics(self) -> bool {
         self != Service::Sql
     }
 
+    /// Returns whether the service is used through the files that it writes.
+    pub(crate) fn has_location(self) -> bool {
+        matches!(self, Service::Warehouse | Service::Backup)
+    }
+
     /// Returns the directory that systemd creates for the service.
-    pub(super) fn state_dir(self) -> String {
-        format!("/var/lib/platbook/{self}")
+    pub fn state_dir(self) -> String {
+        format!("{}/{self}", Service::STATE_ROOT)
     }
 }
 
