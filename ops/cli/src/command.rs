@@ -8,7 +8,7 @@ use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    changes, cluster, debug, demo, dev, doctor, explain, groups, listings, lists,
+    changes, cluster, debug, dev, doctor, explain, groups, listings, lists,
     logging, plan, program, servers, shutdown, traces, version, zip,
 };
 
@@ -184,7 +184,7 @@ pub(crate) enum Command {
     Bench(program::ProgramArgs),
     /// Replay real home sales through a local cluster and start the services
     #[command(after_help = examples(&["demo", "demo --once --limit 2000"]))]
-    Demo(demo::DemoArgs),
+    Demo(platbook_demo::DemoArgs),
 }
 
 impl Command {
@@ -284,7 +284,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Pull(args) => program::run(siblings::PULL, args),
         Command::Bench(args) => program::run(siblings::BENCH, args),
         Command::Chaos(args) => program::run(siblings::CHAOS, args),
-        Command::Demo(args) => interruptible(demo::run(args), false),
+        Command::Demo(args) => interruptible(platbook_demo::run(args), false),
     }
 }
 

@@ -10,7 +10,6 @@ mod cluster;
 mod command;
 mod compare_rows;
 mod debug;
-mod demo;
 mod dev;
 mod doctor;
 mod explain;

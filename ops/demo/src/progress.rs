@@ -23,24 +23,24 @@ const WORK_DONE: [&str; 7] = [
 ];
 
 /// Announces each step with its number.
-pub(super) struct Steps {
+pub(crate) struct Steps {
     started: u32,
     total: u32,
 }
 
 impl Steps {
-    pub(super) fn new(total: u32) -> Steps {
+    pub(crate) fn new(total: u32) -> Steps {
         Steps { started: 0, total }
     }
 
-    pub(super) fn next(&mut self, screen: &mut Screen, text: &str) {
+    pub(crate) fn next(&mut self, screen: &mut Screen, text: &str) {
         self.started += 1;
         screen.say(&format!("step {} of {}: {text}", self.started, self.total));
     }
 }
 
 /// Polls until `look` succeeds. Fails if a service exits, or if none makes progress.
-pub(super) async fn until<T>(
+pub(crate) async fn until<T>(
     condition: &str,
     services: &mut Services,
     screen: &mut Screen,

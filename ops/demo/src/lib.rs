@@ -13,4 +13,4 @@ mod run;
 mod store;
 mod tour;
 
-pub(crate) use run::{DemoArgs, run};
+pub use run::{DemoArgs, run};

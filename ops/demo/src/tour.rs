@@ -12,13 +12,13 @@ use platbook_program::screen::Screen;
 use platbook_provider::{now_ms, timestamp};
 use serde_json::{Value, json};
 
-use super::{prices, progress};
+use crate::{prices, progress};
 
 const WORD: &str = "garden";
 const ZIP: &str = "98103";
 
 /// Finds a home, cuts its price and waits for the email. Returns its ID, if there is such a home.
-pub(super) async fn cut_a_price(
+pub(crate) async fn cut_a_price(
     services: &mut Services,
     screen: &mut Screen,
 ) -> anyhow::Result<Option<String>> {
@@ -41,7 +41,7 @@ pub(super) async fn cut_a_price(
 }
 
 /// Waits until the console shows the cut of the listing `id`, and prints the page's address.
-pub(super) async fn print_history(
+pub(crate) async fn print_history(
     id: &str,
     services: &mut Services,
     screen: &mut Screen,
@@ -56,7 +56,7 @@ pub(super) async fn print_history(
 }
 
 /// Waits until comps and the console serve, and prints the best opportunities.
-pub(super) async fn print_opportunities(
+pub(crate) async fn print_opportunities(
     services: &mut Services,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {

@@ -34,7 +34,7 @@ WHERE valid_to > now() AND close_price IS NOT NULL AND zip IN ('98052', '98103',
 GROUP BY 1, 2";
 
 /// Writes every change so far into the tables, if the installation has a warehouse.
-pub(super) async fn load(installation: &Installation) -> anyhow::Result<()> {
+pub(crate) async fn load(installation: &Installation) -> anyhow::Result<()> {
     let Some(tables) = installation.place(Service::Warehouse) else { return Ok(()) };
     let args = ["--warehouse", &tables, "--until-now", "--router", &installation.url("router")];
     run(WAREHOUSE.find()?, &args, "").await.map(drop)
@@ -43,7 +43,7 @@ pub(super) async fn load(installation: &Installation) -> anyhow::Result<()> {
 /// Queries, checks and prints the medians. The step is skipped with a notice if the programs are
 /// not installed. In an interactive demo the user may already have changed listings, so a
 /// difference from `expected` is reported without stopping the demo.
-pub(super) async fn show(
+pub(crate) async fn show(
     services: &Services,
     expected: &Expected,
     is_interactive: bool,
@@ -84,7 +84,7 @@ pub(super) async fn show(
 }
 
 /// Runs a program to completion and returns its standard output.
-pub(super) async fn run(
+pub(crate) async fn run(
     program: impl AsRef<OsStr>,
     args: &[&str],
     input: &str,

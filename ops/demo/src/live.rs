@@ -7,13 +7,13 @@ use platbook_program::output;
 use platbook_program::screen::Screen;
 use platbook_provider::{Market, Queue, now_ms};
 
-use super::store::Store;
+use crate::store::Store;
 
 /// How often the processes are checked, and the market is asked for an event.
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the future is dropped, or a process cannot be started again.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     mut store: Store,
     mut services: Services,
     queue: &Queue,
@@ -37,7 +37,7 @@ pub(super) async fn serve(
 }
 
 /// Restarts the processes that have exited and are due.
-pub(super) fn supervise(
+pub(crate) fn supervise(
     store: &mut Store,
     services: &mut Services,
     screen: &mut Screen,

@@ -16,10 +16,10 @@ use platbook_provider::queue::BATCH_MAX;
 use platbook_provider::sales::SOURCES;
 use platbook_provider::{Expected, Messages, Queue, SalesArgs, now_ms};
 
-use super::build::Build;
-use super::progress::Steps;
-use super::store::Store;
-use super::{live, prices, tour};
+use crate::build::Build;
+use crate::progress::Steps;
+use crate::store::Store;
+use crate::{live, prices, tour};
 
 const NODES: usize = 3;
 /// The number of steps that the demo announces, not counting the waits for a build.
@@ -50,7 +50,7 @@ const OPTIONS: Options<'static> = Options {
 
 /// Arguments of `platbook demo`.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct DemoArgs {
+pub struct DemoArgs {
     /// Exit after the checks instead of serving until Ctrl-C
     #[arg(long)]
     once: bool,
@@ -87,7 +87,7 @@ struct Summary {
 }
 
 /// Runs the demo. Dropping the future stops all child processes.
-pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
+pub async fn run(args: DemoArgs) -> anyhow::Result<()> {
     if args.sources {
         return output::text(SOURCES);
     }

@@ -22,7 +22,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 const LINES_SHOWN: usize = 30;
 
 /// The progress of a build.
-pub(super) struct Build {
+pub(crate) struct Build {
     /// The outcome of each stage that has ended.
     outcomes: mpsc::Receiver<anyhow::Result<()>>,
     log: PathBuf,
@@ -31,11 +31,11 @@ pub(super) struct Build {
 
 impl Build {
     /// The number of times that [`Build::next_stage`] must be called.
-    pub(super) const STAGES: u32 = STAGES.len() as u32;
+    pub(crate) const STAGES: u32 = STAGES.len() as u32;
 
     /// Returns a build if `make demo` asked for one, and the future that runs it. Dropping that
     /// stops the command. Existing programs may be stale, so Cargo always runs.
-    pub(super) fn new(dir: &Path) -> Option<(Build, impl Future<Output = ()> + use<>)> {
+    pub(crate) fn new(dir: &Path) -> Option<(Build, impl Future<Output = ()> + use<>)> {
         let command = std::env::var(COMMAND_VARIABLE).ok()?;
         // The output goes to a file, because it would break up the replay's progress bar.
         let log = dir.join("build.log");
@@ -50,12 +50,12 @@ impl Build {
     }
 
     /// Returns whether a stage has yet to end.
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !self.outcomes.is_closed()
     }
 
     /// Waits for the next stage to end. Meanwhile, it reports progress and calls `tick`.
-    pub(super) async fn next_stage(
+    pub(crate) async fn next_stage(
         &mut self,
         screen: &mut Screen,
         mut tick: impl FnMut(&mut Screen) -> anyhow::Result<()>,
