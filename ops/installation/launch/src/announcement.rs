@@ -34,7 +34,9 @@ pub(crate) fn state_dir() -> Option<PathBuf> {
 /// The record of this process's installation. Dropping it removes the record.
 #[derive(Default)]
 pub(crate) struct Announcement {
-    published: Option<(PathBuf, File)>,
+    path: Option<PathBuf>,
+    /// Every version stays locked, because another process may just have opened an earlier one.
+    locks: Vec<File>,
 }
 
 impl Announcement {
@@ -56,18 +58,15 @@ impl Announcement {
         let mut draft = NamedTempFile::new_in(dir)?;
         draft.write_all(toml::to_string(&client_configuration(installation)?)?.as_bytes())?;
         draft.as_file().lock()?;
-        let path = match &self.published {
-            Some((path, _)) => path.clone(),
-            None => dir.join(format!("{PREFIX}{:016x}.toml", rand::random::<u64>())),
-        };
-        self.published = Some((path.clone(), draft.persist(path)?));
+        let name = || dir.join(format!("{PREFIX}{:016x}.toml", rand::random::<u64>()));
+        self.locks.push(draft.persist(self.path.get_or_insert_with(name))?);
         Ok(())
     }
 }
 
 impl Drop for Announcement {
     fn drop(&mut self) {
-        if let Some((path, _)) = &self.published {
+        if let Some(path) = &self.path {
             // A file that remains is unlocked, and the next start removes it.
             let _ = fs::remove_file(path);
         }
@@ -176,7 +175,7 @@ mod tests {
     fn the_record_of_a_killed_process_is_ignored_and_then_removed() {
         let dir = tempfile::tempdir().unwrap();
         // A kill closes the file, and runs no destructor.
-        drop(announce(dir.path(), 9_000).published.take());
+        announce(dir.path(), 9_000).path.take();
         assert_eq!(records(dir.path()).count(), 1);
         assert!(routers(dir.path(), &[]).is_empty());
         drop(announce(dir.path(), 9_100));
