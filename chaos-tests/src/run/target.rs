@@ -214,14 +214,7 @@ impl Target {
             Target::Running(running) => {
                 for address in running.nodes.iter().chain([&running.router]) {
                     let what = format!("{address} is ready");
-                    wait::until(&what, READY_WITHIN, async || {
-                        match http::get(address, "/readyz", &[]).await {
-                            Ok(response) if response.status == 200 => Ok(()),
-                            Ok(response) => Err(format!("{} {}", response.status, response.text())),
-                            Err(error) => Err(error.to_string()),
-                        }
-                    })
-                    .await?;
+                    wait::until(&what, READY_WITHIN, async || http::ready(address).await).await?;
                 }
                 Ok(())
             }

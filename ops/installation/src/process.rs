@@ -37,6 +37,25 @@ pub struct Program {
     pub logs: PathBuf,
 }
 
+impl Program {
+    /// Describes a command without additional environment variables.
+    pub fn new(
+        name: impl Into<String>,
+        binary: impl Into<PathBuf>,
+        args: impl IntoIterator<Item: Into<OsString>>,
+        logs: impl Into<PathBuf>,
+    ) -> Program {
+        let args = args.into_iter().map(Into::into).collect();
+        Program {
+            name: name.into(),
+            binary: binary.into(),
+            args,
+            env: Vec::new(),
+            logs: logs.into(),
+        }
+    }
+}
+
 /// A child process, which is killed and reaped on drop.
 ///
 /// Start it from a thread that outlives it, such as the main thread, a test's thread or a runtime

@@ -72,13 +72,7 @@ async fn an_interrupted_demonstration_leaves_nothing_running() {
     // The other test may be starting on the default port at the same time.
     let address = free_addresses(1).expect("a free port").remove(0);
     let args = ["demo", "--rate", "200", "--listen", &address];
-    let program = Program {
-        name: "demo".to_string(),
-        binary: PathBuf::from(crate::platbook_path()),
-        args: args.map(Into::into).to_vec(),
-        env: Vec::new(),
-        logs: dir.path().to_owned(),
-    };
+    let program = Program::new("demo", crate::platbook_path(), args, dir.path());
     let mut demo = Process::start(program).expect("it starts");
     let log = demo.log();
     wait::until("messages are on their way", TIMEOUT, async || {

@@ -80,13 +80,12 @@ fn apply(cluster: &Cluster, remedy: &str) -> String {
 /// Starts a server on a free port, and returns it with its URL.
 fn start(dir: &Path, args: &[&str]) -> (Process, String) {
     let address = free_addresses(1).unwrap().remove(0);
-    let program = Program {
-        name: format!("extra-{}", args[0]),
-        binary: crate::platbook_path().into(),
-        args: args.iter().copied().chain(["--listen", &address]).map(Into::into).collect(),
-        env: Vec::new(),
-        logs: dir.to_owned(),
-    };
+    let program = Program::new(
+        format!("extra-{}", args[0]),
+        crate::platbook_path(),
+        args.iter().copied().chain(["--listen", &address]),
+        dir,
+    );
     (Process::start(program).unwrap(), format!("http://{address}"))
 }
 

@@ -155,13 +155,8 @@ pub(crate) async fn sinks(cluster: &Cluster, dir: &Path) -> Vec<(Process, String
         let router = format!("--router=http://{}", cluster.router_address);
         let mut args = vec![name.to_string(), router, format!("--listen={address}")];
         args.extend(flag.map(|flag| format!("{flag}={}", dir.join(name).display())));
-        let process = Process::start(Program {
-            name: name.to_string(),
-            binary: crate::platbook_path().into(),
-            args: args.into_iter().map(Into::into).collect(),
-            env: Vec::new(),
-            logs: dir.join("logs"),
-        });
+        let process =
+            Process::start(Program::new(name, crate::platbook_path(), args, dir.join("logs")));
         started.push((process.expect("the sink starts"), address));
     }
     for (_, address) in &started {

@@ -99,15 +99,12 @@ async fn follow_and_then(page: &str, then: impl FnOnce(&str, &str)) {
     std::fs::write(dir.path().join("terminal.toml"), "output = 'table'").expect("it is written");
     let router = free_addresses(1).expect("a free port").remove(0);
     let data = dir.path().join("demo").display().to_string();
-    let program = Program {
-        name: "demo".to_string(),
-        binary: crate::platbook_path().into(),
-        args: ["demo", "--limit", "3000", "--listen", &router, "--data", &data]
-            .map(Into::into)
-            .to_vec(),
-        env: Vec::new(),
-        logs: dir.path().to_owned(),
-    };
+    let program = Program::new(
+        "demo",
+        crate::platbook_path(),
+        ["demo", "--limit", "3000", "--listen", &router, "--data", &data],
+        dir.path(),
+    );
     let mut demo = Process::start(program).expect("the demo starts");
     let address = printed(&mut demo, "open the web application at http://").await;
     let console = address.strip_suffix("/opportunities").expect("the page of opportunities");

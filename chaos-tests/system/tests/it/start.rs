@@ -37,23 +37,14 @@ impl Node {
     }
 
     fn start(&self, dir: &Path) -> Process {
-        let program = Program {
-            name: format!("node-{}", self.id),
-            binary: crate::platbook_path().into(),
-            args: self.args().into_iter().map(Into::into).collect(),
-            env: Vec::new(),
-            logs: dir.to_owned(),
-        };
+        let program =
+            Program::new(format!("node-{}", self.id), crate::platbook_path(), self.args(), dir);
         Process::start(program).expect("the process starts")
     }
 
     async fn ready(&self) {
         wait::until("the node is ready", TIMEOUT, async || {
-            match http::get(&self.listen.to_string(), "/readyz", &[]).await {
-                Ok(response) if response.status == 200 => Ok(()),
-                Ok(response) => Err(response.text()),
-                Err(error) => Err(error.to_string()),
-            }
+            http::ready(&self.listen.to_string()).await
         })
         .await
         .expect("the server becomes ready");

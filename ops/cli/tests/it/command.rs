@@ -1,7 +1,6 @@
 //! Tests the binary's exit codes, output streams and signal handling.
 
 use std::io::Write;
-use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -109,15 +108,12 @@ fn an_unreachable_router_is_reported_in_one_line() {
 }
 
 fn feed(dir: &std::path::Path, address: &str) -> Program {
-    Program {
-        name: "feed".to_string(),
-        binary: PathBuf::from(BINARY),
-        args: ["feed", "serve", "--log-format", "json", "--listen", address]
-            .map(Into::into)
-            .to_vec(),
-        env: Vec::new(),
-        logs: dir.to_owned(),
-    }
+    Program::new(
+        "feed",
+        BINARY,
+        ["feed", "serve", "--log-format", "json", "--listen", address],
+        dir,
+    )
 }
 
 fn free_address() -> String {
@@ -125,11 +121,7 @@ fn free_address() -> String {
 }
 
 async fn ready(address: &str) {
-    let look = async || match http::get(address, "/readyz", &[]).await {
-        Ok(response) if response.status == 200 => Ok(()),
-        Ok(response) => Err(response.text()),
-        Err(error) => Err(error.to_string()),
-    };
+    let look = async || http::ready(address).await;
     wait::until("the feed is ready", TIMEOUT, look).await.expect("the server becomes ready");
 }
 

@@ -75,13 +75,12 @@ async fn a_running_backup_takes_a_new_snapshot_after_a_rewind_that_lost_nothing(
         let backup = Backup::of(&cluster, &dir.path().join(name), &[]);
         let to = format!("--to={}", backup.place.display());
         let args = ["--every=1", "--listen=127.0.0.1:0", &router_flag(&cluster), &to];
-        let process = Process::start(Program {
-            name: name.to_string(),
-            binary: program("platbook-backup"),
-            args: args.into_iter().chain(group).map(Into::into).collect(),
-            env: Vec::new(),
-            logs: dir.path().to_owned(),
-        });
+        let process = Process::start(Program::new(
+            name,
+            program("platbook-backup"),
+            args.into_iter().chain(group),
+            dir.path(),
+        ));
         (backup, process.expect("it starts"))
     });
     for (backup, _) in &running {

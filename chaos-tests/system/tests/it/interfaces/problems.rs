@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
@@ -135,14 +134,8 @@ async fn a_router_without_nodes_is_not_ready() {
     let dir = tempfile::tempdir().expect("a directory");
     let addresses = free_addresses(2).expect("free ports");
     let args = ["router", "--listen", &addresses[0], "--nodes", &addresses[1]];
-    let _router = Process::start(Program {
-        name: "router".to_string(),
-        binary: PathBuf::from(crate::platbook_path()),
-        args: args.map(Into::into).to_vec(),
-        env: Vec::new(),
-        logs: dir.path().to_owned(),
-    })
-    .expect("it starts");
+    let _router = Process::start(Program::new("router", crate::platbook_path(), args, dir.path()))
+        .expect("it starts");
     let listens = async || http::get(&addresses[0], "/healthz", &[]).await;
     wait::until("the router listens", Duration::from_secs(20), listens).await.expect("it does");
     let router = Server::at(&addresses[0]);

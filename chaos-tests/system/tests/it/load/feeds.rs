@@ -44,13 +44,12 @@ impl Site {
             format!("--feed={}", free_addresses(1).unwrap()[0]),
         ];
         args.extend(["search", "alerts", "warehouse", "console"].map(|s| format!("--without={s}")));
-        let process = Process::start(Program {
-            name: "dev".to_string(),
-            binary: crate::platbook_path().into(),
-            args: args.into_iter().map(Into::into).collect(),
-            env: Vec::new(),
-            logs: self.dir.path().join("logs"),
-        });
+        let process = Process::start(Program::new(
+            "dev",
+            crate::platbook_path(),
+            args,
+            self.dir.path().join("logs"),
+        ));
         beside::ready(&self.router).await.unwrap();
         process.unwrap()
     }

@@ -13,13 +13,12 @@ async fn the_first_write_fixes_the_ordering_and_other_routers_refuse_writes() {
     let sequenced = free_addresses(1).expect("a free port").remove(0);
     let nodes = cluster.node_addresses.join(",");
     let args = ["router", "--ordering", "sequenced", "--listen", &sequenced, "--nodes", &nodes];
-    let router = Process::start(Program {
-        name: "sequenced".into(),
-        binary: cluster.router.binary().into(),
-        args: args.map(Into::into).into(),
-        env: Vec::new(),
-        logs: dir.path().join("logs"),
-    });
+    let router = Process::start(Program::new(
+        "sequenced",
+        cluster.router.binary(),
+        args,
+        dir.path().join("logs"),
+    ));
     let _router = router.expect("the router starts");
     beside::ready(&sequenced).await.expect("an empty cluster accepts either mode");
     let post = async |router: &str, sequence: Option<&str>, price| {

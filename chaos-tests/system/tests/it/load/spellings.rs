@@ -26,13 +26,12 @@ const COLUMNS: &str = "zip, visibility, market, standard_status, list_price, clo
 pub(super) async fn start(dir: &Path, router: &str, words: &[&str]) -> (Process, String) {
     let address = free_addresses(1).expect("a free port").remove(0);
     let args = [words, &["--router", router, "--listen", &address]].concat();
-    let process = Process::start(Program {
-        name: words[0].to_string(),
-        binary: crate::platbook_path().into(),
-        args: args.iter().map(Into::into).collect(),
-        env: Vec::new(),
-        logs: dir.join("logs"),
-    });
+    let process = Process::start(Program::new(
+        words[0],
+        crate::platbook_path(),
+        args.iter(),
+        dir.join("logs"),
+    ));
     let process = process.expect("the service starts");
     beside::ready(&address).await.expect("the service becomes ready");
     (process, address)

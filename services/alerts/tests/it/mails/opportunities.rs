@@ -53,13 +53,12 @@ async fn load_sales(cluster: &Cluster) {
 fn start_comps(cluster: &Cluster, dir: &Path, address: &str) -> Process {
     let router = format!("http://{}", cluster.router_address);
     let data = dir.join("comps").display().to_string();
-    let process = Process::start(Program {
-        name: "comps".to_string(),
-        binary: program("platbook-comps"),
-        args: ["--router", &router, "--listen", address, "--data", &data].map(Into::into).into(),
-        env: Vec::new(),
-        logs: dir.join("logs"),
-    });
+    let process = Process::start(Program::new(
+        "comps",
+        program("platbook-comps"),
+        ["--router", &router, "--listen", address, "--data", &data],
+        dir.join("logs"),
+    ));
     process.expect("platbook-comps is built")
 }
 

@@ -65,13 +65,8 @@ async fn an_idle_member_of_a_group_renews_only_the_pruned_partition() {
     let router = format!("--router=http://{}", cluster.router_address);
     let to = format!("--to={}", backup.place.display());
     let args = ["--every=1", "--group=backup", "--listen=127.0.0.1:0", &router, &to];
-    let member = Process::start(Program {
-        name: "backup".to_string(),
-        binary: program("platbook-backup"),
-        args: args.map(Into::into).into(),
-        env: Vec::new(),
-        logs: dir.path().to_owned(),
-    });
+    let member =
+        Process::start(Program::new("backup", program("platbook-backup"), args, dir.path()));
     let _member = member.expect("it starts");
     backup.reaches(0).await;
     prune(&backup.place.join("slots/00000-32767/00000001"));

@@ -95,13 +95,12 @@ async fn shard_of(site: &Site, zip: &str) -> ShardId {
 
 async fn split(site: &Site, shard: ShardId) {
     let flags = format!("cluster split {shard} --router=http://{}", site.store.router_address);
-    let program = Program {
-        name: format!("split-{shard}"),
-        binary: beside::program("platbook"),
-        args: flags.split(' ').chain(["--deadline-ms=60000"]).map(Into::into).collect(),
-        env: Vec::new(),
-        logs: site.dir.path().join("logs"),
-    };
+    let program = Program::new(
+        format!("split-{shard}"),
+        beside::program("platbook"),
+        flags.split(' ').chain(["--deadline-ms=60000"]),
+        site.dir.path().join("logs"),
+    );
     let mut command = Process::start(program).expect("the command starts");
     assert!(command.ended_within(TIMEOUT).await.expect("the split ends").success());
 }

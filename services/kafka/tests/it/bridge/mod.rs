@@ -200,13 +200,12 @@ async fn the_last_message_of_each_listing_is_correct_after_crashes() {
     setting.brokers.create_topic("homes", 3, 1).expect("is made");
     // A bridge that is always killed before its first snapshot never sees the deleted listing.
     setting.follow_until_now("homes", "listing");
-    let mut bridge = Process::start(Program {
-        name: "kafka".to_string(),
-        binary: BINARY.into(),
-        args: setting.args("homes").iter().map(Into::into).collect(),
-        env: Vec::new(),
-        logs: setting.dir.path().join("logs"),
-    })
+    let mut bridge = Process::start(Program::new(
+        "kafka",
+        BINARY,
+        setting.args("homes").iter(),
+        setting.dir.path().join("logs"),
+    ))
     .expect("it starts");
     for round in 1..=KILLS {
         for number in 0..LISTINGS {
@@ -282,14 +281,9 @@ async fn a_new_topic_is_compacted_and_an_expiring_one_is_reported() {
     assert_eq!(lines.next().expect("a topic").expect("text"), "new compact");
 
     let args = ["--router", &setting.router, "--brokers", &address, "--topic", "expiring"];
-    let bridge = Process::start(Program {
-        name: "kafka".to_string(),
-        binary: BINARY.into(),
-        args: args.map(Into::into).into(),
-        env: Vec::new(),
-        logs: setting.dir.path().join("logs"),
-    })
-    .expect("the bridge starts");
+    let bridge =
+        Process::start(Program::new("kafka", BINARY, args, setting.dir.path().join("logs")))
+            .expect("the bridge starts");
     wait::until("the policy is reported", TIMEOUT, async || {
         let log = std::fs::read_to_string(bridge.log()).unwrap_or_default();
         if log.contains("has cleanup.policy=delete") { Ok(()) } else { Err(log) }
