@@ -8,8 +8,8 @@ use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    changes, cluster, debug, dev, doctor, explain, groups, listings, lists,
-    logging, plan, program, servers, shutdown, traces, version, zip,
+    changes, cluster, debug, dev, doctor, explain, groups, listings, lists, logging, plan, program,
+    servers, shutdown, traces, version, zip,
 };
 
 /// A replicated store for real-estate listings.

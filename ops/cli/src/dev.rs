@@ -161,7 +161,8 @@ fn start_store(
 
     // The queue's subcommand has two words.
     let config: ServeConfig = parsed(installation.queue_arguments().split_off(1))?;
-    components.start("feed".to_string(), |stop| async { Ok(platbook_queue::serve(config, stop).await?) });
+    components
+        .start("feed".to_string(), |stop| async { Ok(platbook_queue::serve(config, stop).await?) });
 
     let mut words = installation.arguments(installation.part("router"));
     words.extend(time_zone.map(|zone| format!("--time-zone={zone}").into()));

@@ -33,7 +33,7 @@ mod zip;
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_NOT_FOUND, EXIT_USAGE};
 use platbook_program::settings::Scope;
 use platbook_program::sibling::{KEYS_OF_PROGRAMS, Missing};
-use platbook_program::{logging, output, scratch, screen, settings, shutdown, table};
+use platbook_program::{logging, output, screen, settings, shutdown, table};
 
 /// Configuration tables whose keys have no corresponding flag.
 const TABLES_WITHOUT_FLAGS: [&str; 5] =
