@@ -12,7 +12,7 @@ use platbook_client::ListingId;
 use platbook_parser::{Parsed, Parser, minify};
 use platbook_protocol::TimeMs;
 use platbook_protocol::problem::Code;
-use platbook_source::check::Findings as ValueFindings;
+use platbook_source::check::ValueFindings;
 use platbook_source::source::{OnContradiction, collect_findings};
 use platbook_source::unclear_flags::check_flags_of;
 use platbook_source::{Keys, Source, SourceArgs, SourceMapping};

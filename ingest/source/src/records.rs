@@ -16,7 +16,7 @@ use platbook_listing::{Field, Listing};
 use platbook_parser::ListingError;
 
 use crate::apply::{View, id_name};
-use crate::check::{Check, Claim, Context, Contradiction, Findings, Gate, listing_in};
+use crate::check::{Check, Claim, Context, Contradiction, Gate, ValueFindings, listing_in};
 use crate::convert::Rule;
 use crate::date_order::Evidence;
 use crate::dates::{DateFormat, NumericDate, is_date, to_iso};
@@ -450,7 +450,7 @@ impl<R: Read> Records<R> {
 /// Returns `None` for input that cannot be read twice.
 fn has_ordinary_prices(source: &Source, path: &Path) -> Option<bool> {
     let file = (path != Path::new("-") && path.is_file()).then(|| std::fs::File::open(path))?;
-    let findings = Findings::default();
+    let findings = ValueFindings::default();
     let reporting = Some((findings.clone(), OnContradiction::Continue));
     let source = Source { reporting, rows: Arc::default(), ..source.clone() };
     // Without the path, this reader does not read ahead in turn.

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use anyhow::Result;
 use platbook_input::{Decimal, Encoding, IdColumn, Layout, Options, Reader};
 
-use crate::check::{Check, Findings};
+use crate::check::{Check, ValueFindings};
 use crate::{Records, SourceMapping};
 
 /// Options for parsing input files.
@@ -33,7 +33,7 @@ pub struct SourceArgs {
     #[arg(long, value_name = "CHECK", value_delimiter = ',', hide_possible_values = true)]
     accept: Vec<Check>,
     #[arg(skip)]
-    reporting: Option<(Findings, OnContradiction)>,
+    reporting: Option<(ValueFindings, OnContradiction)>,
     #[arg(skip)]
     pub(crate) is_verbatim: bool,
 }
@@ -48,8 +48,8 @@ pub enum OnContradiction {
 }
 
 /// Collects the findings of all files in the returned value, instead of in the notes of each.
-pub fn collect_findings(args: &mut SourceArgs, action: OnContradiction) -> Findings {
-    args.reporting.insert((Findings::default(), action)).0.clone()
+pub fn collect_findings(args: &mut SourceArgs, action: OnContradiction) -> ValueFindings {
+    args.reporting.insert((ValueFindings::default(), action)).0.clone()
 }
 
 /// What a command does with a source that lacks the standard key.
@@ -72,7 +72,7 @@ pub struct Source {
     pub(crate) keys: Keys,
     pub(crate) rows: Arc<AtomicU64>,
     pub(crate) accepted: Vec<Check>,
-    pub(crate) reporting: Option<(Findings, OnContradiction)>,
+    pub(crate) reporting: Option<(ValueFindings, OnContradiction)>,
     pub(crate) is_verbatim: bool,
     pub(crate) keeps_dates: bool,
 }

@@ -111,17 +111,13 @@ pub struct Ingester {
 
 /// Moves messages from the queue to the router until `shutdown`, then drains within 10 s.
 pub async fn run(config: IngestConfig, shutdown: CancellationToken) -> Result<(), IngestError> {
-    Ingester::bind(config).await?.run(shutdown).await
+    Ingester::bind(config, None).await?.run(shutdown).await
 }
 
 impl Ingester {
     /// Checks the settings, finds credentials, and listens for health checks.
-    pub async fn bind(config: IngestConfig) -> Result<Ingester, IngestError> {
-        Ingester::bind_with_mapping(config, None).await
-    }
-
-    /// Like [`Ingester::bind`], but applies a mapping to every message.
-    pub async fn bind_with_mapping(
+    /// `mapping` is applied to every message.
+    pub async fn bind(
         config: IngestConfig,
         mapping: Option<SourceMapping>,
     ) -> Result<Ingester, IngestError> {

@@ -30,7 +30,7 @@ async fn a_listing_that_cannot_be_read_waits_without_delaying_the_others() {
     let remarks = "x".repeat(4_000);
     let cut = |id| value!({"ListingKey": id, "ListPrice": 470_000, "Remarks": remarks}).to_string();
     setup.send(&[cut("lost"), cut("sound"), r#"{"op":"delete","id":"gone"}"#.to_string()]).await;
-    let ingester = Ingester::bind(setup.config()).await.expect("binds");
+    let ingester = Ingester::bind(setup.config(), None).await.expect("binds");
     let running = Running::start(ingester.tracking_history(true));
 
     running.until_metric("platbook_ingest_messages_retrying", 1.0).await;
@@ -50,7 +50,7 @@ async fn a_listing_that_cannot_be_read_waits_without_delaying_the_others() {
 async fn an_ingester_that_may_not_read_writes_nothing_and_says_why() {
     let setup = Setup::new(ServeConfig::default(), |_| async { problem(403, "forbidden") }).await;
     setup.send(&[upsert(1)]).await;
-    let ingester = Ingester::bind(setup.config()).await.expect("binds");
+    let ingester = Ingester::bind(setup.config(), None).await.expect("binds");
     let running = Running::start(ingester.tracking_history(true));
     running.until_metric("platbook_ingest_messages_retrying", 1.0).await;
     assert!(running.page("/readyz").await.contains("needs the `read` permission"));

@@ -266,7 +266,7 @@ async fn limits_that_allow_no_progress_are_refused() {
         let queue = queue_config("http://127.0.0.1:9/000000000000/listings");
         let mut config = IngestConfig { queue, listen: any_port(), ..IngestConfig::default() };
         change(&mut config);
-        Ingester::bind(config)
+        Ingester::bind(config, None)
     };
     let error = bind(|config| config.held_bytes_max = 1 << 20).await.err().expect("refused");
     assert!(error.to_string().contains("held_bytes_max"), "{error}");

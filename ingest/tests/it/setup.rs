@@ -78,7 +78,7 @@ impl Setup {
     ) -> Running {
         let mut config = self.config();
         change(&mut config);
-        Running::start(Ingester::bind(config).await.expect("binds").waiting_for(awaited))
+        Running::start(Ingester::bind(config, None).await.expect("binds").waiting_for(awaited))
     }
 
     pub(crate) fn config(&self) -> IngestConfig {

@@ -253,7 +253,7 @@ pub(crate) fn run_ingest(args: IngestArgs, file: &File) -> anyhow::Result<()> {
     config.fields = mapping().clone().with(overrides)?.keys().clone();
     shutdown::serve(|stop| async {
         let awaited = Awaited::new(&args.wait_for, config.tls.as_ref())?;
-        let ingester = Ingester::bind_with_mapping(config, source).await.context("ingest")?;
+        let ingester = Ingester::bind(config, source).await.context("ingest")?;
         let ingester = ingester.tracking_history(args.track_history);
         ingester.waiting_for(awaited).run(stop).await.context("ingest")
     })

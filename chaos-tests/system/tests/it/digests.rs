@@ -180,7 +180,8 @@ async fn ingest(messages: &[Message], router: &Scripted) {
         ..IngestConfig::default()
     };
     let stop = CancellationToken::new();
-    let running = tokio::spawn(Ingester::bind(config).await.expect("binds").run(stop.clone()));
+    let running =
+        tokio::spawn(Ingester::bind(config, None).await.expect("binds").run(stop.clone()));
     deleted.wait_for(|deleted| *deleted >= messages.len()).await.expect("the queue is running");
     stop.cancel();
     running.await.expect("no panic").expect("no failure");

@@ -14,7 +14,7 @@ use platbook_program::{output, table};
 use platbook_protocol::problem::Code;
 use platbook_source::Keys;
 use platbook_source::source::{OnContradiction, collect_findings};
-use platbook_source::suggest::for_files as suggestion_for;
+use platbook_source::suggest;
 use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -211,7 +211,7 @@ pub(super) fn suggest(args: &LoadArgs, stop: &CancellationToken) -> anyhow::Resu
     let mut records = 0_u64;
     let mut progress = Progress::default();
     let source = args.input.source.open(Keys::Optional)?;
-    let suggestion = suggestion_for(&source, &args.files, &mut || {
+    let suggestion = suggest::for_files(&source, &args.files, &mut || {
         ensure!(!stop.is_cancelled(), "interrupted");
         records += 1;
         if args.for_console {

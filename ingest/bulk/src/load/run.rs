@@ -17,7 +17,7 @@ use platbook_program::screen::Screen;
 use platbook_protocol::TimeMs;
 use platbook_protocol::problem::Code;
 use platbook_source::Keys;
-use platbook_source::check::Findings as ValueFindings;
+use platbook_source::check::ValueFindings;
 use platbook_source::source::{OnContradiction, collect_findings};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

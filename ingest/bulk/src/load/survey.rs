@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use platbook_listing::{Field, Kind, Listing, Verdict, Visibility, json, names, value};
 use platbook_parser::{Listing as Upsert, Parser, WarningKind};
 use platbook_program::table;
-use platbook_source::check::Findings as ValueFindings;
+use platbook_source::check::ValueFindings;
 use platbook_source::completeness::Completeness;
 use platbook_source::suggest::unused_columns;
 use serde::Serialize;

@@ -10,7 +10,7 @@ use crate::dates::is_date;
 
 /// What the checks have found in one or several files. Clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub struct Findings(Arc<Mutex<Counts>>);
+pub struct ValueFindings(Arc<Mutex<Counts>>);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -47,7 +47,7 @@ fn lost_number(listing: &Listing<'_>, field: Field) -> Option<String> {
     (is_foreign || is_grouped).then(|| format!("{text:.40}"))
 }
 
-impl Findings {
+impl ValueFindings {
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

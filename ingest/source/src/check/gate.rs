@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use platbook_input::Record;
 use platbook_listing::Listing;
 
-use super::{Check, Claim, Context, Contradiction, Findings, judge};
+use super::{Check, Claim, Context, Contradiction, ValueFindings, judge};
 
 /// The number and size of the records against which an objection is weighed.
 const WINDOW_RECORDS: usize = 500;
@@ -15,7 +15,7 @@ const WINDOW_BYTES: usize = 8 << 20;
 #[derive(Default)]
 pub(crate) struct Gate {
     pub(crate) context: Context,
-    pub(crate) findings: Findings,
+    pub(crate) findings: ValueFindings,
     /// Whether a clear contradiction is an error, and not only a finding.
     pub(crate) stops: bool,
     /// Whether most prices of the whole file are ordinary, once it has been read ahead.

@@ -12,7 +12,7 @@ mod gate;
 use std::fmt;
 
 pub(crate) use self::claims::{Claim, Context, HIGH_RENT_MIN, changes, listing_in};
-pub use self::findings::Findings;
+pub use self::findings::ValueFindings;
 pub(crate) use self::gate::Gate;
 
 /// Fewer objections than this can be typing errors.
