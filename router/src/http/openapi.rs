@@ -1,7 +1,7 @@
 //! `GET /v1/openapi.json`: the OpenAPI 3.1 description of the API.
 //!
-//! `openapi.json` is not generated. `chaos-tests/system/tests/it/openapi.rs` checks it against the routes and
-//! against the responses of a running cluster.
+//! `openapi.json` is not generated. `chaos-tests/system/tests/it/openapi.rs` checks it against the
+//! routes and against the responses of a running cluster.
 
 use std::sync::LazyLock;
 

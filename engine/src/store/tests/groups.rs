@@ -9,6 +9,7 @@ use platbook_protocol::{Seq, codec, token};
 
 use super::snapshot::{install, stream};
 use super::*;
+use crate::command;
 use crate::system::SystemAnswer;
 
 const LEASE: Lease = Lease { ms: HOUR, bytes: 1 << 30 };

@@ -7,8 +7,8 @@ use platbook_protocol::level::Level;
 /// sweeps are 25 seconds apart.
 ///
 /// They must be less than 30 seconds apart. A send time may be 30 seconds ahead, and must stay
-/// within [`FUTURE_MS`](platbook_protocol::correction::FUTURE_MS) of the retention clock, or a clock
-/// that falls behind would have it lowered.
+/// within [`FUTURE_MS`](platbook_protocol::correction::FUTURE_MS) of the retention clock, or a
+/// clock that falls behind would have it lowered.
 const LAG_MS_MAX: u64 = 22_500;
 
 /// What a sweep depends on. Another is due as soon as any of it changes.
