@@ -110,12 +110,11 @@ async fn act(action: Action) -> anyhow::Result<()> {
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::BENCH_KEYS;
 
     use super::Cli;
 
     #[test]
-    fn flags_follow_the_conventions_and_have_configuration_keys() {
-        flags::check(Cli::command(), &BENCH_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

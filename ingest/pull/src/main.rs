@@ -87,6 +87,6 @@ mod tests {
 
     #[test]
     fn flags_follow_the_conventions() {
-        platbook_program::flags::check(Cli::command(), &[]);
+        platbook_program::flags::check(Cli::command());
     }
 }

@@ -32,18 +32,22 @@ mod zip;
 
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_NOT_FOUND, EXIT_USAGE};
 use platbook_program::settings::Scope;
-use platbook_program::sibling::{KEYS_OF_PROGRAMS, Missing};
+use platbook_program::sibling::Missing;
 use platbook_program::{logging, output, screen, settings, shutdown, table};
 
 /// Configuration tables whose keys have no corresponding flag.
 const TABLES_WITHOUT_FLAGS: [&str; 5] =
     ["fields", "ingest.fields", "router.fields", "router.limits", "serve.sources"];
 
+/// The configuration keys of the other programs, which are valid whether or not those programs are
+/// installed. `make reference` generates the file.
+const KEYS_OF_PROGRAMS: &str = include_str!("program_keys.txt");
+
 fn main() {
     let scope = Scope {
         command: "",
         tables_without_flags: &TABLES_WITHOUT_FLAGS,
-        keys_of_others: &KEYS_OF_PROGRAMS,
+        keys_of_others: KEYS_OF_PROGRAMS,
     };
     run::run(scope, command::run, exit_code)
 }

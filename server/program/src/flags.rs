@@ -7,16 +7,12 @@ use clap::{Arg, Command};
 /// The allowed prefixes of environment variables. AWS SDK variables keep their standard names.
 const PREFIXES: [&str; 2] = ["PLATBOOK_", "AWS_"];
 
-/// The released name and the current name of each renamed flag. Unlike other aliases, such a name
-/// was a configuration key, and remains one.
-const RENAMED: [(&str, &str); 3] = [("at", "warehouse"), ("to", "warehouse"), ("part", "partial")];
-
 /// Flags that have the same meaning in every command, with the name of their value.
 const MEANINGS: [(&str, &str); 3] =
     [("at", "TIME"), ("part", "I/N"), ("warehouse", "DIR|s3://BUCKET/PREFIX")];
 
-/// Reports arguments without help text, environment variables without an allowed prefix, and common
-/// flags that have another meaning.
+/// Reports arguments without help text or with a hidden alias, environment variables without an
+/// allowed prefix, and common flags that have another meaning.
 pub fn findings(command: &Command) -> Vec<String> {
     let mut found = Vec::new();
     visit(command, command.get_name(), &mut |path, arg| {
@@ -29,6 +25,9 @@ pub fn findings(command: &Command) -> Vec<String> {
                 found.push(format!("{path}: --{long} takes {value} in other commands"));
             }
         }
+        if arg.get_aliases().is_some_and(|aliases| !aliases.is_empty()) {
+            found.push(format!("{path}: {id} has a hidden alias"));
+        }
         let name = arg.get_env().map(|name| name.to_string_lossy());
         if let Some(name) = name.filter(|name| !PREFIXES.iter().any(|p| name.starts_with(p))) {
             found.push(format!("{path} --{id}: {name} has a foreign prefix"));
@@ -38,33 +37,26 @@ pub fn findings(command: &Command) -> Vec<String> {
 }
 
 /// Derives a program's configuration keys from its flags, excluding global flags.
-pub fn keys(command: &Command) -> BTreeSet<String> {
+pub(crate) fn keys(command: &Command) -> BTreeSet<String> {
     let flags = command.get_arguments().filter(|flag| !flag.is_global_set());
     let own = flags.flat_map(names).map(|long| long.replace('-', "_"));
     own.chain(command.get_subcommands().flat_map(keys)).collect()
 }
 
 /// Returns the names by which a configuration file can set a flag.
+///
+/// The location of the warehouse is also `to` for the command that writes it and `at` for those
+/// that open it. A command chooses its key by the name of the field that holds `--warehouse`.
 pub(crate) fn names(flag: &Arg) -> Vec<&str> {
-    let Some(long) = flag.get_long() else { return Vec::new() };
-    let mut names = flag.get_all_aliases().unwrap_or_default();
-    names.retain(|alias| RENAMED.contains(&(alias, long)));
-    names.push(long);
-    names
-}
-
-/// Returns whether some flag had this name in a release, and has another one now.
-pub(crate) fn is_former_name(key: &str) -> bool {
-    RENAMED.iter().any(|(former, _)| *former == key)
-}
-
-/// Panics if a program's flags break a convention, or if a `released` key no longer has a flag.
-pub fn check(command: Command, released: &[&str]) {
-    assert_eq!(findings(&command), [] as [String; 0]);
-    let current = keys(&command);
-    for key in released {
-        assert!(current.contains(*key), "the released key `{key}` no longer has a flag");
+    match (flag.get_long(), flag.get_id().as_str()) {
+        (Some("warehouse"), key @ ("at" | "to")) => vec![key, "warehouse"],
+        (long, _) => Vec::from_iter(long),
     }
+}
+
+/// Panics if a program's flags break a convention.
+pub fn check(command: Command) {
+    assert_eq!(findings(&command), [] as [String; 0]);
     command.debug_assert();
 }
 
@@ -82,10 +74,25 @@ mod tests {
     #[test]
     fn violations_are_reported_with_their_subcommand() {
         let fine = Arg::new("fine").help("It is.").env("PLATBOOK_FINE");
-        let bare = Arg::new("bare").env("HOME");
+        let bare = Arg::new("bare").alias("old").env("HOME");
         let command = Command::new("a").arg(fine).subcommand(Command::new("b").arg(bare));
-        let wanted = ["a b: bare has no help", "a b --bare: HOME has a foreign prefix"];
+        let wanted = [
+            "a b: bare has no help",
+            "a b: bare has a hidden alias",
+            "a b --bare: HOME has a foreign prefix",
+        ];
         assert_eq!(findings(&command), wanted);
+    }
+
+    #[test]
+    fn the_warehouse_has_the_key_of_its_field_as_well_as_that_of_its_flag() {
+        let keys = |id: &'static str, long: &'static str| {
+            Vec::from_iter(keys(&Command::new("a").arg(Arg::new(id).long(long))))
+        };
+        assert_eq!(keys("to", "warehouse"), ["to", "warehouse"]);
+        assert_eq!(keys("at", "warehouse"), ["at", "warehouse"]);
+        assert_eq!(keys("warehouse", "warehouse"), ["warehouse"]);
+        assert_eq!(keys("at", "as-of"), ["as_of"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Generates man pages, shell completions and the Markdown references.
+//! Generates man pages, shell completions, the Markdown references and the list of keys.
 
 use std::ffi::OsStr;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
-use crate::reference;
+use crate::{flags, reference};
 
 /// If this variable names a directory, the program generates the files there and exits.
 pub(crate) const VARIABLE: &str = "PLATBOOK_PAGES";
@@ -18,6 +18,8 @@ pub(crate) fn write(mut command: Command, dir: &OsStr) -> io::Result<()> {
     let name = command.get_name().to_string();
     std::fs::write(dir.join(format!("{name}.cli.md")), reference::commands(&command))?;
     std::fs::write(dir.join(format!("{name}.configuration.md")), reference::keys(&command))?;
+    let keys: String = flags::keys(&command).into_iter().map(|key| key + "\n").collect();
+    std::fs::write(dir.join(format!("{name}.keys.txt")), keys)?;
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         clap_complete::generate_to(shell, &mut command, &name, dir)?;
     }

@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Parser;
 
 use crate::settings::{self, Invocation, Scope};
-use crate::{ending, flags, output, pages, panics, parent, sibling};
+use crate::{ending, output, pages, panics, parent};
 
 /// The command failed or completed only partially.
 pub const EXIT_FAILURE: u8 = 1;
@@ -32,10 +32,6 @@ pub fn run_with<C: Parser>(
     work: impl FnOnce(Invocation<C>) -> anyhow::Result<()>,
     exit_code: impl FnOnce(&anyhow::Error) -> u8,
 ) -> ! {
-    if words.iter().skip(1).eq([sibling::PRINT_KEYS]) {
-        let printed = flags::keys(&C::command()).iter().try_for_each(|key| output::line(key));
-        ending::end(printed.map_or_else(|error| fail(&error, EXIT_FAILURE), |()| 0));
-    }
     if let Some(dir) = std::env::var_os(pages::VARIABLE) {
         let written = pages::write(C::command(), &dir);
         ending::end(written.map_or_else(|error| fail(&error.into(), EXIT_FAILURE), |()| 0));

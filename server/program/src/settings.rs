@@ -16,7 +16,7 @@ use clap::{Arg, ArgAction, Command, Parser};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-use crate::{flags, sibling};
+use crate::flags;
 
 /// Pairs of command and key that are not inherited from enclosing tables, because the key has a
 /// different meaning for other commands.
@@ -51,8 +51,8 @@ pub struct Scope {
     pub command: &'static str,
     /// The tables whose settings have no flags.
     pub tables_without_flags: &'static [&'static str],
-    /// Top-level keys of other programs that are accepted without querying those programs.
-    pub keys_of_others: &'static [&'static [&'static str]],
+    /// The keys of other programs, one per line, which are valid at the top level.
+    pub keys_of_others: &'static str,
 }
 
 /// An error in the command line or the configuration file.
@@ -200,7 +200,7 @@ fn load(path: &PathBuf) -> Result<Table, Error> {
 struct Layers<'a> {
     path: &'a PathBuf,
     tables_without_flags: &'a [&'a str],
-    keys_of_others: &'a [&'a [&'a str]],
+    keys_of_others: &'a str,
     client: Vec<(&'a str, &'a Value)>,
 }
 
@@ -219,8 +219,7 @@ impl Layers<'_> {
         let names: BTreeSet<String> =
             command.get_subcommands().map(|sub| sub.get_name().to_string()).collect();
         for (key, _) in &own {
-            let is_known =
-                knows(&command, key) || (place.is_empty() && self.is_sibling_key(&command, key));
+            let is_known = knows(&command, key) || (place.is_empty() && self.is_sibling_key(key));
             if !is_known {
                 return Err(self.unknown(place, key));
             }
@@ -265,11 +264,9 @@ impl Layers<'_> {
     }
 
     /// Returns whether a top-level key belongs to a command that is a separate program.
-    fn is_sibling_key(&self, command: &Command, key: &str) -> bool {
+    fn is_sibling_key(&self, key: &str) -> bool {
         let key = key.replace('-', "_");
-        let mut programs = command.get_subcommands().filter(|sub| is_program(sub));
-        self.keys_of_others.iter().any(|keys| keys.contains(&key.as_str()))
-            || programs.any(|program| sibling::accepts_key(program.get_name(), &key))
+        self.keys_of_others.lines().any(|other| other == key)
     }
 
     fn default(&self, command: Command, key: &str, value: &Value) -> Result<Command, Error> {
@@ -309,9 +306,9 @@ fn inherits(command: &Command, key: &str, value: &Value) -> bool {
 fn values(table: &Table) -> Vec<(&str, &Value)> {
     let values = table.iter().filter(|(_, value)| !value.is_table());
     let mut values: Vec<_> = values.map(|(key, value)| (key.as_str(), value)).collect();
-    // The last entry for a flag wins. If a file has both of its names, the newer one was meant for
-    // a command that has always had that name.
-    values.sort_by_key(|(key, _)| flags::is_former_name(key));
+    // The last entry for a flag wins. Beside `at` or `to`, the key `warehouse` is meant for a
+    // command that has no other name for it, such as the console.
+    values.sort_by_key(|(key, _)| matches!(*key, "at" | "to"));
     values
 }
 
@@ -398,7 +395,7 @@ mod tests {
     const ALL: Scope = Scope {
         command: "",
         tables_without_flags: &["router.limits"],
-        keys_of_others: &[&["speed_of_others"]],
+        keys_of_others: "size_of_others\nspeed_of_others\n",
     };
 
     fn with_file(text: &str, scope: Scope, words: &[&str]) -> Result<Invocation<Cli>, String> {

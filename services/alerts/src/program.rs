@@ -64,7 +64,6 @@ fn start(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::ALERTS_KEYS;
 
     use super::Cli;
 
@@ -75,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_follow_the_conventions_and_match_the_settings_keys() {
-        flags::check(Cli::command(), &ALERTS_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

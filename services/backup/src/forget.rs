@@ -16,7 +16,7 @@ pub(crate) struct ForgetArgs {
     /// ID of the listing. Delete it from the store first; a restore omits every version until now
     id: String,
     /// Location of the backup
-    #[arg(long, alias = "to", value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_BACKUP")]
+    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_BACKUP")]
     from: Location,
 }
 

@@ -15,7 +15,7 @@ use crate::timeline::is_future;
 #[derive(Debug, clap::Args)]
 pub struct VerifyArgs {
     /// Location of the backup
-    #[arg(long, alias = "to", value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_BACKUP")]
+    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_BACKUP")]
     from: Location,
     #[command(flatten)]
     output: OutputArgs,

@@ -101,6 +101,6 @@ mod tests {
 
     #[test]
     fn flags_follow_the_conventions() {
-        platbook_program::flags::check(super::Cli::command(), &[]);
+        platbook_program::flags::check(super::Cli::command());
     }
 }

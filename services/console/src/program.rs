@@ -68,12 +68,11 @@ fn start(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::CONSOLE_KEYS;
 
     use super::Cli;
 
     #[test]
-    fn flags_follow_the_conventions_and_have_configuration_keys() {
-        flags::check(Cli::command(), &CONSOLE_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

@@ -80,7 +80,6 @@ fn dispatch(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use platbook_program::flags;
-    use platbook_program::sibling::SEARCH_KEYS;
 
     use super::*;
 
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_follow_the_conventions_and_match_the_settings_keys() {
-        flags::check(Cli::command(), &SEARCH_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

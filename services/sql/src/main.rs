@@ -74,7 +74,7 @@ struct Cli {
     #[arg(value_name = "VALUE")]
     values: Vec<String>,
     /// Location of the tables; required except with --trino
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Option<Location>,
     /// Output format; default: a table on a terminal, NDJSON in a pipe
@@ -188,12 +188,11 @@ async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> 
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::SQL_KEYS;
 
     use super::Cli;
 
     #[test]
-    fn flags_follow_the_conventions_and_match_the_settings_keys() {
-        flags::check(Cli::command(), &SQL_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

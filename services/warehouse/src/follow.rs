@@ -55,7 +55,7 @@ impl ListenDefaults for Defaults {
 #[derive(Debug, clap::Args)]
 pub struct FollowArgs {
     /// Location of the tables: a directory, which is created if necessary, or a bucket
-    #[arg(long = "warehouse", alias = "to", required = true)]
+    #[arg(long = "warehouse", required = true)]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     to: Option<Location>,
     /// Declare that the directory survives the loss of this host, as a network file system does.
@@ -119,7 +119,7 @@ async fn follow(
     metrics: Arc<Metrics>,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let location = args.to.as_ref().context("--to is required")?;
+    let location = args.to.as_ref().context("--warehouse is required")?;
     let every = Duration::from_secs(args.every);
     let Some(table) = stop.run_until_cancelled(open_changes(location, args)).await else {
         ensure!(!args.until_now, "interrupted before the tables were opened");

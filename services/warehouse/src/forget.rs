@@ -46,7 +46,7 @@ pub struct ForgetArgs {
     /// Id of the listing. Delete it from the store first, and wait until `verify` passes
     id: String,
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Location of a backup whose restores must omit the listing; repeatable

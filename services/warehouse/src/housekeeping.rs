@@ -35,7 +35,7 @@ pub(crate) const CHECKPOINT_COMMITS: u64 = 100;
 #[derive(Debug, clap::Args)]
 pub struct CompactArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Maintain only part I of N of the slot ranges, counted from 0. This divides the tables into

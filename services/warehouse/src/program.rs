@@ -99,12 +99,11 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::WAREHOUSE_KEYS;
 
     use super::Cli;
 
     #[test]
-    fn flags_follow_the_conventions_and_match_the_settings_keys() {
-        flags::check(Cli::command(), &WAREHOUSE_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

@@ -40,7 +40,7 @@ use crate::{metrics, scan};
 #[derive(Debug, clap::Args)]
 pub struct RebuildArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Rebuild only part I of N of the slot ranges, counted from 0

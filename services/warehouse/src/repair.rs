@@ -47,7 +47,7 @@ const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 pub struct RepairArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Report the damage without changing the tables

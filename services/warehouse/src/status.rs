@@ -24,7 +24,7 @@ use platbook_storage::Location;
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     #[command(flatten)]

@@ -33,7 +33,7 @@ const PROGRESS: Duration = Duration::from_secs(10);
 #[derive(Debug, clap::Args)]
 pub struct VerifyArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Seconds to wait for the tables to catch up

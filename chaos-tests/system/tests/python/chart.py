@@ -131,7 +131,7 @@ def sql(values: str) -> None:
     check_redundant(documents)
     pod = named(documents, "Deployment", "platbook-sql")["spec"]["template"]["spec"]
     container = pod["containers"][0]
-    assert container["args"] == ["sql", "serve", "--listen", "[::]:5433", "--at", "s3://bucket/warehouse"]
+    assert container["args"] == ["sql", "serve", "--listen", "[::]:5433", "--warehouse", "s3://bucket/warehouse"]
     # The PodMonitor scrapes every port that is named `http`.
     assert container["ports"] == [{"name": "postgres", "containerPort": 5433}]
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
@@ -167,7 +167,8 @@ def restore(values: str) -> None:
     job = named(documents, "Job", "platbook-restore-1")["spec"]
     pod = job["template"]["spec"]
     container = pod["containers"][0]
-    assert job["completions"] == job["parallelism"] == int(option(container["args"], "--parts")) == 3
+    assert job["completions"] == job["parallelism"] == 3
+    assert option(container["args"], "--part") == "$(JOB_COMPLETION_INDEX)/3"
     assert option(container["args"], "--at") == "2026-12-17T09:00:00Z"
     assert pod["serviceAccountName"] == "platbook-backup" and container["envFrom"] == [{"secretRef": {"name": "s3"}}]
     assert [each["name"] for each in pod["volumes"] if "ephemeral" in each] == ["tmp"]

@@ -90,6 +90,23 @@ fn an_unknown_configuration_key_is_reported_in_one_line() {
 }
 
 #[test]
+fn a_top_level_key_is_judged_alike_when_no_other_program_is_installed() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    // On the binary's own file system, a link saves copying it.
+    let alone = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("temp dir");
+    let binary = alone.path().join("platbook");
+    std::fs::hard_link(BINARY, &binary).expect("a link");
+    let file = dir.path().join("platbook.toml");
+    for (text, code) in [("engine_shards = 2", 0), ("engine_shrads = 2", 2)] {
+        std::fs::write(&file, text).expect("temp file");
+        let mut command = Command::new(&binary);
+        let output = command.env_clear().args(["version", "--config"]).arg(&file).output();
+        let output = output.expect("the binary runs");
+        assert_eq!(output.status.code(), Some(code), "{text}: {}", stderr(&output));
+    }
+}
+
+#[test]
 fn a_server_without_tls_refuses_a_non_loopback_address() {
     let ingest = &["ingest", "--queue-url", "http://127.0.0.1:9/0/q"];
     for server in [&["feed", "serve"][..], &["router", "--nodes", "127.0.0.1:9"], ingest] {

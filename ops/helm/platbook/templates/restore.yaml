@@ -11,7 +11,7 @@
 {{- with $restore.at }}{{ $args = concat $args (list "--at" .) }}{{ end }}
 {{- if gt $parts 1 }}
 {{- $exchange := required "restore.parts above 1 requires restore.exchange" $restore.exchange }}
-{{- $args = concat $args (list "--parts" (toString $parts) "--part" "$(JOB_COMPLETION_INDEX)" "--exchange" $exchange) }}
+{{- $args = concat $args (list "--part" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts) "--exchange" $exchange) }}
 {{- end }}
 {{- $values := set (omit .Values.backup "resources") "resources" ($restore.resources | default dict) }}
 {{- /* A Job's pods are immutable, so each revision has its own Job, which resumes the previous one. */}}

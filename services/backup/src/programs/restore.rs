@@ -35,12 +35,11 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 mod tests {
     use clap::CommandFactory;
     use platbook_program::flags;
-    use platbook_program::sibling::RESTORE_KEYS;
 
     use super::Cli;
 
     #[test]
-    fn flags_follow_the_conventions_and_keep_released_keys() {
-        flags::check(Cli::command(), &RESTORE_KEYS);
+    fn flags_follow_the_conventions() {
+        flags::check(Cli::command());
     }
 }

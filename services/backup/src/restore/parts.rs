@@ -30,30 +30,26 @@ pub(super) struct PartArgs {
     /// --resume
     #[arg(long, value_name = "I/N", requires = "exchange")]
     part: Option<PartFlag>,
-    /// The N of --part, as earlier releases required it
-    #[arg(long, value_name = "N", requires = "part", hide = true)]
-    parts: Option<u16>,
     /// Location that all parts share for temporary files, about as large as one snapshot
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", requires = "part")]
     exchange: Option<Location>,
 }
 
-/// The value of `--part`: `I/N`, or `I` together with `--parts N`.
+/// The value of `--part`.
 #[derive(Clone, Copy, Debug)]
 struct PartFlag {
     number: u16,
-    of: Option<u16>,
+    of: u16,
 }
 
 impl FromStr for PartFlag {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<PartFlag, Self::Err> {
-        let parse = |text: &str| text.parse().map_err(|_| "expected I/N, such as 0/4");
-        Ok(match text.split_once('/') {
-            Some((number, of)) => PartFlag { number: parse(number)?, of: Some(parse(of)?) },
-            None => PartFlag { number: parse(text)?, of: None },
-        })
+        const EXPECTED: &str = "expected I/N, such as 0/4";
+        let (number, of) = text.split_once('/').ok_or(EXPECTED)?;
+        let parse = |text: &str| text.parse().map_err(|_| EXPECTED);
+        Ok(PartFlag { number: parse(number)?, of: parse(of)? })
     }
 }
 
@@ -68,10 +64,7 @@ impl PartArgs {
     pub(super) fn part(&self) -> Result<Option<Part<'_>>> {
         // A configuration file may set some of these for other commands.
         let (Some(flag), Some(exchange)) = (self.part, &self.exchange) else { return Ok(None) };
-        let number = flag.number;
-        let of = flag.of.or(self.parts);
-        let of = of.with_context(|| format!("--part needs the number of parts: {number}/N"))?;
-        ensure!(self.parts.is_none_or(|parts| parts == of), "--parts contradicts --part");
+        let PartFlag { number, of } = flag;
         ensure!(of <= PARTS_MAX, "a restore has at most {PARTS_MAX} parts");
         ensure!(number < of, "--part counts from 0, so {number} must be less than {of}");
         Ok(Some(Part { number: number.into(), of: of.into(), exchange }))
@@ -197,15 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn a_part_has_two_spellings_and_is_never_taken_for_the_whole() {
+    fn a_part_is_never_taken_for_the_whole() {
         assert_eq!(parse("").unwrap(), None);
-        for words in ["--part 1/4", "--part 1 --parts 4", "--part 1/4 --parts 4"] {
-            assert_eq!(parse(&format!("{words} --exchange x")).unwrap(), Some([1, 4]), "{words}");
-            assert!(parse(words).is_err(), "{words}");
-        }
-        for words in ["", "--parts 4", "--part 1", "--part 4/4", "--part 0/0", "--part 0/401"] {
+        assert_eq!(parse("--part 1/4 --exchange x").unwrap(), Some([1, 4]));
+        assert!(parse("--part 1/4").is_err());
+        for words in ["", "--part 1", "--part 4/4", "--part 0/0", "--part 0/401"] {
             assert!(parse(&format!("{words} --exchange x")).is_err(), "{words}");
         }
-        assert!(parse("--part 1/4 --parts 5 --exchange x").is_err());
     }
 }

@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, clap::Args)]
 struct ServiceArgs {
     /// URL of the comps service
-    #[arg(long, alias = "url", value_name = "URL", env = "PLATBOOK_COMPS", hide_env_values = true)]
+    #[arg(long, value_name = "URL", env = "PLATBOOK_COMPS", hide_env_values = true)]
     #[arg(default_value = "http://127.0.0.1:8088")]
     comps: SecretUrl,
     /// Directory containing `ca.crt` to verify the service, and optionally `tls.crt` and `tls.key`

@@ -50,7 +50,7 @@ const STORAGE_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServeArgs {
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Address to listen on

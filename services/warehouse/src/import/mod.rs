@@ -62,14 +62,14 @@ pub struct ImportArgs {
     #[arg(long, value_name = "TIME")]
     as_of: String,
     /// Treat the snapshot as partial: listings that it lacks are not recorded as deleted
-    #[arg(long, alias = "part")]
+    #[arg(long)]
     partial: bool,
     /// Maximum number or percentage of known listings that the snapshot may lack
     /// [default: 5%; in a small store, 20% but at most 100]
     #[arg(long, value_name = "N|N%")]
     max_deletes: Option<MaxDeletes>,
     /// Location of the tables
-    #[arg(long = "warehouse", alias = "at")]
+    #[arg(long = "warehouse")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     #[command(flatten)]

@@ -64,8 +64,16 @@ async fn a_register_without_a_key_is_loaded_valued_and_imported_with_its_suggest
         300
     );
     let tables = &dir.join("warehouse").display().to_string();
-    let import =
-        ["warehouse", "import", sales, "--mapping", mapping, "--as-of=2024-01-01", "--at", tables];
+    let import = [
+        "warehouse",
+        "import",
+        sales,
+        "--mapping",
+        mapping,
+        "--as-of=2024-01-01",
+        "--warehouse",
+        tables,
+    ];
     assert_eq!(report(&import)["listings"], 300);
     assert_eq!(
         report(&["comps", "backtest", sales, "--mapping", mapping, "-o", "json"])["sales"],

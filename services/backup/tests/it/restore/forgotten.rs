@@ -40,10 +40,10 @@ async fn a_restore_to_an_earlier_time_omits_forgotten_listings() {
     // Two parts, of which the second finds the records in the backup too.
     let restored = empty_cluster(&dir.join("restored"), 1, &[]).await;
     let exchange = format!("--exchange={}", dir.join("exchange").display());
-    let part = |part| backup.restore(&restored, &["--at", &before, "--parts=2", part, &exchange]);
+    let part = |part| backup.restore(&restored, &["--at", &before, part, &exchange]);
     let reports = std::thread::scope(|scope| {
-        let first = scope.spawn(|| part("--part=0"));
-        [report(&part("--part=1")), report(&first.join().unwrap())]
+        let first = scope.spawn(|| part("--part=0/2"));
+        [report(&part("--part=1/2")), report(&first.join().unwrap())]
     });
     assert_eq!(reports.iter().filter_map(|one| one["forgotten"].as_u64()).sum::<u64>(), 2);
     assert_eq!(listings(&client(&restored)).await, Listings::from([(id(2), 1)]));

@@ -107,7 +107,11 @@ fn invalid_records_are_counted_and_logged_with_their_line() {
         "{\"ListingKey\":\"A\",\"PostalCode\":\"98101\"}\n{\"ListingKey\":\"B\",\n{\"id\":\"C\"}\n";
     std::fs::write(&file, lines).expect("is written");
     let mut import = Command::new(store::program("platbook-warehouse"));
-    import.args(["import", "--as-of", "2024-05-01", "--part"]).arg(&file).arg("--at").arg(&tables);
+    import
+        .args(["import", "--as-of", "2024-05-01", "--partial"])
+        .arg(&file)
+        .arg("--at")
+        .arg(&tables);
     let output = import.output().expect("the program runs");
     let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
     assert_eq!([&report["listings"], &report["unreadable"]], [1, 2], "{report}");
