@@ -194,8 +194,8 @@ def permissions(documents: list[Manifest]) -> dict[str, set[str]]:
 
 
 def check_least_privilege(values: str) -> None:
-    def entries(*words: str, file: str = "permissions.toml") -> dict[str, set[str]]:
-        text = named(render("--set", values, *words), "ConfigMap", "platbook")["data"][file]
+    def entries(*words: str) -> dict[str, set[str]]:
+        text = named(render("--set", values, *words), "ConfigMap", "platbook")["data"]["permissions.toml"]
         return {key.rsplit("/", 1)[1]: set(entry["allow"]) for key, entry in tomllib.loads(text)["certificates"].items()}
 
     table = json.loads((CHART / "files/permissions.json").read_text())
@@ -205,8 +205,6 @@ def check_least_privilege(values: str) -> None:
     # An existing installation's own clients may use the shared certificate for users.
     assert entries("--is-upgrade", "--set", "tls.identities=perService") == expected
     assert entries("--set", "ingesters.trackHistory=true")["platbook-ingest"] == {"ingest", "read"}
-    earlier = entries(file="identities.toml")
-    assert earlier["platbook-ingest"] == {"write"} and not any("ingest" in allow for allow in earlier.values())
 
 
 def identities(values: str) -> None:
@@ -228,7 +226,7 @@ def identities(values: str) -> None:
 
     for existing in ("--is-upgrade", "--set=tls.source=secret", "--set=tls.identities=shared"):
         text = json.dumps(render("--set", public, existing))
-        assert "-identity" not in text and "identities.toml" not in text, existing
+        assert "-identity" not in text and "permissions.toml" not in text, existing
 
 
 def administration(values: str) -> None:

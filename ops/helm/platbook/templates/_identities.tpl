@@ -9,7 +9,8 @@ groups belong to the identities that it has used.
 {{- $namespace := .Release.Namespace }}
 {{- $isSeparate := and .Release.IsInstall (eq .Values.tls.source "certManager") }}
 {{- if $live := lookup "v1" "ConfigMap" $namespace $name }}
-{{- $isSeparate = hasKey $live.data "identities.toml" }}
+{{- /* Release 0.2.0 stored the permissions as identities.toml. */}}
+{{- $isSeparate = or (hasKey $live.data "permissions.toml") (hasKey $live.data "identities.toml") }}
 {{- else if lookup "v1" "Secret" $namespace (printf "%s-client" $name) }}
 {{- /* Secrets outlive an uninstalled release, as its volumes do. */}}
 {{- $isSeparate = not (empty (lookup "v1" "Secret" $namespace (printf "%s-metrics-identity" $name))) }}
@@ -69,11 +70,10 @@ spiffe://{{ .root.Values.tls.trustDomain | default "platbook" }}/platbook/client
 
 {{/*
 The value `access`, followed by an entry for each identity that it lacks. Disabled services are
-included, because a client certificate without an entry may write. Takes root, and `writes`, the
-permission to write listings.
+included, because a client certificate without an entry may write.
 */}}
 {{- define "platbook.access" -}}
-{{- $root := .root }}
+{{- $root := . }}
 {{- $entries := dict }}
 {{- range $identity, $entry := include "platbook.permissions" $root | fromYaml }}
 {{- $_ := set $entries (include "platbook.spiffeId" (dict "root" $root "identity" $identity)) $entry.allow }}
@@ -85,7 +85,7 @@ permission to write listings.
 {{- range $id, $allow := $entries }}
 {{- if not (regexMatch (printf `(?m)^[\s\[]*certificates\s*\.\s*["']%[1]s["']|^\s*["']%[1]s["']\s*[=.]` (regexQuoteMeta $id)) $root.Values.access) }}
 [certificates.{{ quote $id }}]
-allow = {{ toJson $allow | replace "ingest" $.writes }}
+allow = {{ toJson $allow }}
 {{- end }}
 {{- end }}
 {{ end }}

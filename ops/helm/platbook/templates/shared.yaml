@@ -20,9 +20,7 @@ data:
   access.toml: {{ . | quote }}
   {{- end }}
   {{- if eq (include "platbook.identities" .) "perService" }}
-  permissions.toml: {{ include "platbook.access" (dict "root" . "writes" "ingest") | quote }}
-  # Pods of earlier releases read this file or access.toml, and would reject the permission `ingest`.
-  identities.toml: {{ include "platbook.access" (dict "root" . "writes" "write") | quote }}
+  permissions.toml: {{ include "platbook.access" . | quote }}
   {{- with include "platbook.restrictedClient" . }}
   # Tells later upgrades that this certificate could never act for users.
   restricted-client: {{ quote . }}

@@ -18,7 +18,7 @@ Secrets may lack their names, which would hold the feed back for good. */}}
 {{- end }}
 {{- end }}
 
-{{- /* The environment of a feed. Unlike a flag, an earlier image ignores it. */}}
+{{- /* The environment of a feed. */}}
 {{- define "platbook.waitFor" }}
 {{- $urls := list }}
 {{- range include "platbook.awaited" . | fromYamlArray }}
