@@ -24,8 +24,6 @@ pub struct Tuning {
     pub away_max: Option<Duration>,
     /// Whether the node may take another address, provided that it is alone in its cluster.
     pub may_readdress: bool,
-    /// Whether a ready node becomes unready without a majority, or while a shard has no leader.
-    pub has_strict_readiness: bool,
     /// Limits the ordering cache, which otherwise may take half of the memory for caches.
     pub ordering_cache_max: Option<u64>,
 }
@@ -40,7 +38,6 @@ impl Default for Tuning {
             lag_max: Duration::from_secs(3),
             away_max: None,
             may_readdress: false,
-            has_strict_readiness: false,
             ordering_cache_max: None,
         }
     }

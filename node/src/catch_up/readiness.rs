@@ -34,11 +34,6 @@ pub(crate) fn behind(node: &Node, map: &ShardMap) -> Option<String> {
     let assessed = assess_replicas(map, &BTreeMap::from([(node.config().node(), report)]));
     let has_caught_up = &node.catch_up().has_caught_up;
     if has_caught_up.load(Ordering::Relaxed) {
-        if node.tuning().has_strict_readiness
-            && let Some(reason) = lacking_quorum(node, map)
-        {
-            return Some(reason);
-        }
         let is_far_behind = |id| node.shards().get(id).is_some_and(|it| it.group().is_far_behind());
         let short = assessed.iter().filter(|one| one.falls_short);
         let mut set_back = short.filter(|one| is_setback(map, one) || is_far_behind(one.shard));

@@ -109,24 +109,6 @@ async fn a_wiped_node_is_ready_only_once_it_votes_and_then_stays_ready_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_strict_readiness_a_node_is_unready_while_it_is_alone() {
-    let mut cluster = Cluster::start(3, 1).await;
-    cluster.ready().await;
-    let strict = NodeId(3);
-    cluster.stop(strict).await;
-    cluster.tuning.has_strict_readiness = true;
-    cluster.start_node(strict);
-    cluster.until(strict, "platbook_node_ready", |ready| ready == 1.0).await;
-
-    cluster.stop(NodeId(1)).await;
-    cluster.stop(NodeId(2)).await;
-    cluster.until(strict, "platbook_node_ready", |ready| ready == 0.0).await;
-    cluster.start_node(NodeId(1));
-    cluster.until(strict, "platbook_node_ready", |ready| ready == 1.0).await;
-    cluster.stop_all().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_waits_for_its_turn_to_stop_reports_that_before_announcing_it() {
     let mut cluster = Cluster::start_as(3, 1, json!({"stop-wait": 600})).await;
     cluster.ready().await;

@@ -131,9 +131,6 @@ pub(crate) struct NodeArgs {
     /// Accept an address other than the registered one, if this is the only node of its cluster
     #[arg(long, env = "PLATBOOK_READDRESS")]
     readdress: bool,
-    /// Fail `/readyz` while a majority of nodes is unreachable, or a shard here has no leader
-    #[arg(long, env = "PLATBOOK_STRICT_READINESS")]
-    strict_readiness: bool,
     /// Also run a router in this process, at this address; it calls the local node directly, which
     /// lowers latency for the shards that the node leads
     #[arg(long, env = "PLATBOOK_NODE_ROUTER", value_name = "ADDR")]
@@ -167,7 +164,6 @@ pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
     tuning.snapshot_bytes_per_second = args.snapshot_bytes_per_second;
     tuning.ordering_cache_max = args.ordering_cache_max;
     tuning.may_readdress = args.readdress;
-    tuning.has_strict_readiness = args.strict_readiness;
     tuning.compaction = match compaction {
         Strategy::Leveled => Compaction::Leveled,
         Strategy::Universal => Compaction::Universal,

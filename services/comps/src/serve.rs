@@ -39,9 +39,6 @@ pub(crate) struct ServeArgs {
     /// File of additional closed sales, read at startup; may be repeated
     #[arg(long, value_name = "FILE", env = "PLATBOOK_COMPS_SALES")]
     sales: Vec<PathBuf>,
-    /// Fail `/readyz` while the store is unavailable
-    #[arg(long, env = "PLATBOOK_STRICT_READINESS")]
-    strict_readiness: bool,
     #[command(flatten)]
     group: GroupArgs,
     #[command(flatten)]
@@ -68,16 +65,13 @@ pub(crate) async fn run(args: ServeArgs, stop: CancellationToken) -> Result<()> 
     let holders = group.clone().map(|group| -> Box<dyn Holders> {
         Box::new(BlockingGroup { group, runtime: Handle::current() })
     });
-    let has_strict_readiness = args.strict_readiness;
     let opening = blocking(move || Engine::new(open(&args)?, holders));
     let Some(engine) = stop.run_until_cancelled(opening).await else {
         return Ok(());
     };
     let clock = Clock::system();
     let monitor = Monitor::new("comps", clock.clone(), COMMIT_INTERVAL);
-    let mut app = App::new(engine??, group, client, clock, monitor, stop.clone());
-    app.has_strict_readiness = has_strict_readiness;
-    let app = Arc::new(app);
+    let app = Arc::new(App::new(engine??, group, client, clock, monitor, stop.clone()));
     info!(address = %listener.server.address(), "comps is listening");
     let probes = listener.probes(app.monitor.clone(), app.clone());
     let service = WithStatus::new(probes, api::routes(app.clone()));

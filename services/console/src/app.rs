@@ -40,8 +40,6 @@ pub(crate) struct App {
     pub(crate) live: Live,
     pub(crate) freshness: Freshness,
     pub(crate) updated: Updated,
-    /// Whether an outage of the store makes the service unready.
-    pub(crate) has_strict_readiness: bool,
     /// Whether listing pages name the agent.
     pub(crate) with_agents: bool,
     pub(crate) streams: Streams,

@@ -55,9 +55,6 @@ pub struct ServeArgs {
     #[arg(long, value_name = "N", env = "PLATBOOK_CONSOLE_CONNECTIONS_MAX")]
     #[arg(default_value_t = 16_000, value_parser = clap::value_parser!(u32).range(2..))]
     connections_max: u32,
-    /// Fail `/readyz` while the store is unavailable
-    #[arg(long, env = "PLATBOOK_STRICT_READINESS")]
-    strict_readiness: bool,
     /// URL of the search service; without it, listings can be opened only by ZIP or ID
     #[arg(long, value_name = "URL", env = "PLATBOOK_SEARCH")]
     #[arg(hide_env_values = true, hide_default_value = true)]
@@ -213,7 +210,6 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         live: Live::new(),
         freshness: Freshness::new(),
         updated: crate::updated::Updated::default(),
-        has_strict_readiness: args.strict_readiness,
         with_agents: args.agent_contacts || sign_in.is_none(),
         streams,
         with_pictures: args.pictures,
@@ -282,7 +278,7 @@ impl ServiceStatus for App {
     /// During an outage of the store, pages say that they are stale. Failing the probe would remove
     /// every replica, including the page that explains the outage.
     fn unready(&self, monitor: &Monitor) -> Option<String> {
-        let counts = self.has_strict_readiness || !self.freshness.was_confirmed();
+        let counts = !self.freshness.was_confirmed();
         monitor.pending_restore().or_else(|| monitor.unready().filter(|_| counts))
     }
 

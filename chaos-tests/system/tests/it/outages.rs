@@ -1,5 +1,4 @@
-//! Every service waits for dependencies that are unreachable when it starts, and says why. An
-//! outage of the store fails the readiness probes that ask for it.
+//! Every service waits for dependencies that are unreachable when it starts, and says why.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,8 +10,6 @@ use tokio::net::TcpSocket;
 use crate::installation::cluster;
 
 const REPORTED_WITHIN: Duration = Duration::from_secs(90);
-/// A service counts as stalled after a minute without progress.
-const STALLED_WITHIN: Duration = Duration::from_secs(180);
 
 /// Commands in which `DOWN` is an address that refuses connections, each with words that its
 /// metrics or its log then contain.
@@ -78,28 +75,5 @@ async fn no_service_exits_because_a_dependency_is_unreachable() {
     }
     for (process, _) in &mut started {
         process.check().unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn with_strict_readiness_every_process_is_unready_without_a_quorum() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = beside::store(dir.path(), 3).await.unwrap();
-    cluster.roll_node_with(0, &["--strict-readiness".into()]).await.unwrap();
-    let router = cluster.router_address.clone();
-    let services = ["comps --data comps --strict-readiness", "console --strict-readiness"]
-        .map(|command| start(dir.path(), command, &router, &router));
-    let addresses = [&cluster.node_addresses[0], &services[0].1, &services[1].1].map(String::clone);
-    for address in &addresses {
-        beside::ready(address).await.unwrap();
-    }
-    cluster.kill_node(1).unwrap();
-    cluster.kill_node(2).unwrap();
-    for address in &addresses {
-        let unready = wait::until("the probe fails", STALLED_WITHIN, async || {
-            let status = http::get(address, "/readyz", &[]).await.unwrap().status;
-            (status == 503).then_some(()).ok_or(status)
-        });
-        unready.await.expect(address);
     }
 }

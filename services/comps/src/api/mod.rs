@@ -70,8 +70,6 @@ pub(crate) struct App {
     pub(crate) group: Option<Arc<Group>>,
     /// Whether every market has had its flags.
     pub(crate) is_ready: AtomicBool,
-    /// Whether an outage of the store makes the service unready.
-    pub(crate) has_strict_readiness: bool,
     pub(crate) client: Client,
     pub(crate) clock: Clock,
     pub(crate) monitor: Monitor,
@@ -163,7 +161,6 @@ impl App {
             engine: Arc::new(engine),
             group,
             is_ready: AtomicBool::new(false),
-            has_strict_readiness: false,
             client,
             clock,
             monitor,

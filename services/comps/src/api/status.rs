@@ -115,7 +115,7 @@ impl ServiceStatus for App {
     fn unready(&self, monitor: &Monitor) -> Option<String> {
         // A failed database suspends the engine. Any other stall comes from the store, and would
         // take all replicas out of service at once.
-        let counts = || self.has_strict_readiness || !self.engine.state().is_current();
+        let counts = || !self.engine.state().is_current();
         let stall = || monitor.unready().filter(|_| counts());
         monitor.pending_restore().or_else(|| self.startup_progress()).or_else(stall)
     }
