@@ -54,15 +54,6 @@ impl Endpoint {
         if is_valid { Ok(Endpoint { base, user_info }) } else { Err(invalid()) }
     }
 
-    /// Returns an endpoint that sends the credentials without percent-decoding them, or `None` if
-    /// decoding does not change them.
-    pub fn with_literal_credentials(&self) -> Option<Endpoint> {
-        let literal = self.user_info.as_ref()?;
-        let differs = !percent_decode_str(literal).eq(literal.bytes());
-        let user_info = Some(literal.replace('%', "%25"));
-        differs.then(|| Endpoint { base: self.base.clone(), user_info })
-    }
-
     /// Starts a request for `path`, which begins with `/` and may include a query.
     pub fn request(&self, method: Method, path: &str) -> request::Builder {
         let request = Request::builder().method(method).uri(format!("{}{path}", self.base));
@@ -107,10 +98,8 @@ mod tests {
     fn credentials_are_decoded_and_never_printed() {
         let encoded = Endpoint::parse("http://admin:a%2Fb@host:1/prefix/").unwrap();
         assert_eq!(credentials(&encoded), "admin:a/b");
-        assert_eq!(credentials(&encoded.with_literal_credentials().unwrap()), "admin:a%2Fb");
         let plain = Endpoint::parse("http://admin:a/@#?%@host:1/prefix").unwrap();
         assert_eq!(credentials(&plain), "admin:a/@#?%");
-        assert!(plain.with_literal_credentials().is_none());
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Sends JSON requests to the engine and interprets its errors.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,9 +26,6 @@ struct Shared {
     client: Client,
     endpoint: Endpoint,
     auth: Auth,
-    /// Earlier releases did not percent-decode passwords, so this form is tried after a 401.
-    literal: Option<Endpoint>,
-    uses_literal: AtomicBool,
 }
 
 /// An error from the external engine.
@@ -100,13 +96,7 @@ impl RemoteError {
 
 impl Engine {
     pub(crate) fn new(endpoint: Endpoint, client: Client, auth: Auth) -> Engine {
-        Engine(Arc::new(Shared {
-            client,
-            literal: endpoint.with_literal_credentials(),
-            endpoint,
-            auth,
-            uses_literal: AtomicBool::new(false),
-        }))
+        Engine(Arc::new(Shared { client, endpoint, auth }))
     }
 
     /// Sends `body`, or no body if it is null, and returns the response.
@@ -170,26 +160,16 @@ impl Engine {
         content_type: &str,
         body: &Bytes,
     ) -> Result<Response<Bytes>, RemoteError> {
-        let Shared { client, endpoint, auth, literal, uses_literal } = &*self.0;
-        let send = |is_literal: bool| async move {
-            let endpoint = literal.as_ref().filter(|_| is_literal).unwrap_or(endpoint);
-            let request = endpoint.request(method.clone(), path);
-            let mut request = request.header(header::CONTENT_TYPE, content_type).body(())?;
-            auth.apply(&mut request, body).await?;
-            let (head, ()) = request.into_parts();
-            let mut request = Request::builder().method(head.method).uri(head.uri);
-            if let Some(headers) = request.headers_mut() {
-                *headers = head.headers;
-            }
-            Ok::<_, RemoteError>(client.send(request, body.clone(), LIMITS).await?)
-        };
-        let is_literal = uses_literal.load(Ordering::Relaxed);
-        let response = send(is_literal).await?;
-        if response.status() != StatusCode::UNAUTHORIZED || literal.is_none() {
-            return Ok(response);
+        let Shared { client, endpoint, auth } = &*self.0;
+        let request = endpoint.request(method.clone(), path);
+        let mut request = request.header(header::CONTENT_TYPE, content_type).body(())?;
+        auth.apply(&mut request, body).await?;
+        let (head, ()) = request.into_parts();
+        let mut request = Request::builder().method(head.method).uri(head.uri);
+        if let Some(headers) = request.headers_mut() {
+            *headers = head.headers;
         }
-        uses_literal.store(!is_literal, Ordering::Relaxed);
-        send(!is_literal).await
+        Ok(client.send(request, body.clone(), LIMITS).await?)
     }
 }
 

@@ -175,7 +175,7 @@ async fn engine_errors_affect_readiness_but_never_the_index() {
     let site = Site::start().await;
     site.put("a", "Seattle").await;
     // Every kind of request is throttled once, the response to creating the index is lost, and
-    // the password works only without decoding.
+    // the password works only when it is decoded.
     let mut seen = HashSet::new();
     site.engine.script(move |call| {
         if call.headers["authorization"] != "Basic bWU6JTQx" {
@@ -186,7 +186,7 @@ async fn engine_errors_affect_readiness_but_never_the_index() {
         }
         seen.insert(format!("{} {}", call.method, call.uri)).then(|| (429, json!({})))
     });
-    let mut service = site.spawn("me:%41@");
+    let mut service = site.spawn("me:%2541@");
     expect_ids(&service, "a").await;
     for (path, status) in [("_count", 429), ("_count", 404), ("_doc", 404), ("_doc", 503)] {
         service.process.kill().unwrap();
