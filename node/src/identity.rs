@@ -312,13 +312,12 @@ fn field<'a>(body: &'a str, name: &str) -> Result<&'a str, String> {
 }
 
 fn hex_of(map: &ShardMap) -> String {
-    codec::encode(map).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(codec::encode(map))
 }
 
-fn map_of(hex: &str) -> Result<ShardMap, String> {
-    let pairs = (0..hex.len() / 2).map(|i| hex.get(2 * i..2 * i + 2));
-    let bytes: Option<Vec<u8>> = pairs.map(|pair| u8::from_str_radix(pair?, 16).ok()).collect();
-    codec::decode(&bytes.ok_or("map is not hexadecimal")?).map_err(|e| format!("map: {e}"))
+fn map_of(text: &str) -> Result<ShardMap, String> {
+    let bytes = hex::decode(text).map_err(|_| "map is not hexadecimal")?;
+    codec::decode(&bytes).map_err(|e| format!("map: {e}"))
 }
 
 fn with_check(body: String) -> String {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use platbook_engine::store::{Compaction, SlotUsage};
+use platbook_protocol::backoff::{Backoff, NO_JITTER};
 use platbook_protocol::{Slot, SlotRange};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -137,7 +138,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
     let mut seen = version();
     let mut is_tidy = false;
     let mut pause = PAUSE_MIN;
-    let mut backoff = PAUSE_MIN;
+    let mut backoff = Backoff::new(2 * PAUSE_MIN, PAUSE_MAX);
     loop {
         sleep(pause).await;
         let before = std::mem::replace(&mut seen, version());
@@ -156,14 +157,13 @@ pub(crate) async fn watch(node: Arc<Node>) {
             && limits.spare_bytes.is_none()
             && node.replicas_missing() == 0;
         if extents.is_empty() {
-            backoff = PAUSE_MIN;
+            backoff.reset();
             continue;
         }
         compact(&node, &extents, limits, version).await;
         // If the next look still finds garbage, compacting may be futile, for example because an
         // export holds a snapshot.
-        backoff = (backoff * 2).min(PAUSE_MAX);
-        pause = pause.max(backoff);
+        pause = pause.max(backoff.next_delay(NO_JITTER));
     }
 }
 

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+/// The random number that leaves a delay whole, for a loop that competes with no other process.
+pub const NO_JITTER: f64 = 1.0;
+
 /// Delays between retries, which double up to a maximum.
 #[derive(Clone, Debug)]
 pub struct Backoff {

@@ -21,6 +21,7 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use bincode::{Decode, Encode};
 
 use crate::history::marks::without_marks;
@@ -41,7 +42,6 @@ const FOLLOW: u8 = 1;
 const STATE: u8 = 2;
 const CATCH_UP: u8 = 3;
 const CHECKSUM_BYTES: usize = 4;
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// A consumer's position in some or all shards of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -332,47 +332,11 @@ pub(crate) fn push_varint(bytes: &mut Vec<u8>, mut number: u64) {
 }
 
 pub(crate) fn to_base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let at = |i: usize| u32::from(group.get(i).copied().unwrap_or(0));
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for place in 0..=group.len() {
-            text.push(char::from(ALPHABET[(bits >> (18 - 6 * place) & 0x3f) as usize]));
-        }
-    }
-    text
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
 pub(crate) fn from_base64(text: &str) -> Result<Vec<u8>, TokenError> {
-    let mut bytes = Vec::with_capacity(text.len() * 3 / 4);
-    for group in text.as_bytes().chunks(4) {
-        let mut bits = 0u32;
-        for (place, &letter) in group.iter().enumerate() {
-            let Some(value) = sextet(letter) else {
-                return damaged("it contains invalid characters");
-            };
-            bits |= value << (18 - 6 * place);
-        }
-        let [_, group_bytes @ ..] = bits.to_be_bytes();
-        let (used, unused) = group_bytes.split_at(group.len() - 1);
-        if used.is_empty() || unused.iter().any(|&byte| byte != 0) {
-            return damaged("its last character is missing or wrong");
-        }
-        bytes.extend_from_slice(used);
-    }
-    Ok(bytes)
-}
-
-fn sextet(letter: u8) -> Option<u32> {
-    let value = match letter {
-        b'A'..=b'Z' => letter - b'A',
-        b'a'..=b'z' => letter - b'a' + 26,
-        b'0'..=b'9' => letter - b'0' + 52,
-        b'-' => 62,
-        b'_' => 63,
-        _ => return None,
-    };
-    Some(u32::from(value))
+    BASE64_URL_SAFE_NO_PAD.decode(text).or_else(|_| damaged("a character is missing or wrong"))
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl Certificate {
         let hash = ring::digest::digest(&ring::digest::SHA256, &der);
         let validity = read.validity();
         Ok(Certificate {
-            fingerprint: hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect(),
+            fingerprint: hex::encode(&hash.as_ref()[..8]),
             public_key: read.subject_public_key_info().subject_public_key.raw_bytes().to_vec(),
             begins: validity.not_before.to_unix_duration().as_secs(),
             ends: validity.not_after.to_unix_duration().as_secs(),

@@ -275,7 +275,7 @@ impl Key<'_> {
 
     /// Builds the error for an undecodable value under this key.
     pub(super) fn corrupt(&self, source: LayoutError) -> StoreError {
-        StoreError::Corrupt { what: self.name(), key: hex(&self.encode()), source }
+        StoreError::Corrupt { what: self.name(), key: hex::encode(self.encode()), source }
     }
 
     /// Returns whether the key is local to the replica and excluded from snapshots and content
@@ -342,13 +342,9 @@ pub(super) fn is_ordering_state(key: &[u8]) -> bool {
 pub(super) fn decode_stored(bytes: &[u8]) -> Result<Key<'_>, StoreError> {
     Key::decode(bytes).map_err(|source| StoreError::Corrupt {
         what: "key",
-        key: hex(bytes),
+        key: hex::encode(bytes),
         source,
     })
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn in_shard(out: &mut Vec<u8>, shard: ShardId, kind: u8, parts: &[&[u8]]) {

@@ -25,8 +25,8 @@ enum Outcome {
 pub(super) async fn receive_snapshot(node: &Arc<Node>, request: Request<Incoming>) -> RpcResponse {
     let query = request.uri().query().unwrap_or_default().to_string();
     let number = |name: &str| {
-        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.into_iter().find(|(found, _)| *found == name).and_then(|(_, v)| v.parse::<u64>().ok())
+        let mut pairs = form_urlencoded::parse(query.as_bytes());
+        pairs.find(|(found, _)| found == name).and_then(|(_, value)| value.parse::<u64>().ok())
     };
     let (Some(shard), Some(replica)) = (number("shard"), number("replica")) else {
         return text(StatusCode::BAD_REQUEST, "shard and replica are missing");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use platbook_protocol::backoff::{Backoff, NO_JITTER};
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling};
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::Repair;
@@ -29,7 +30,9 @@ pub(crate) async fn arbitrate(
     holds: impl Fn(Option<Revision>) -> bool,
     deadline: Instant,
 ) -> Result<Ruling, Failure> {
-    let (began, mut pause, mut to_fence) = (Instant::now(), PAUSE_MIN, None);
+    let began = Instant::now();
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut to_fence = None;
     loop {
         let pending = match rule(app, id, Arbitration::new(to_fence), &holds, deadline).await? {
             Ruling::Wait { pending } => pending,
@@ -39,11 +42,11 @@ pub(crate) async fn arbitrate(
         let age = Duration::from_millis(app.clock.estimate().0.saturating_sub(pending.time().0));
         let may_fence = app.cluster_view.has_level(Level::REPAIRS);
         to_fence = (may_fence && age.max(began.elapsed()) >= PATIENCE).then_some(pending);
+        let pause = backoff.next_delay(NO_JITTER);
         if Instant::now() + pause >= deadline {
             return Err(unavailable("an earlier write to the listing is incomplete"));
         }
         tokio::time::sleep(pause).await;
-        pause = (2 * pause).min(PAUSE_MAX);
     }
 }
 

@@ -6,6 +6,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, Uri};
+use percent_encoding::percent_decode_str;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ListingId, Zip};
 use serde_json::Value;
@@ -89,22 +90,12 @@ pub fn raw_value<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
 /// Percent-decodes a part of a query.
 pub fn decode(raw: &str) -> Result<String, ApiError> {
     let bad = || ApiError::new(Code::BadQuery, format!("`{raw}` is not percent-encoded UTF-8"));
-    let mut bytes = Vec::with_capacity(raw.len());
-    let mut rest = raw.as_bytes();
-    while let Some((&byte, tail)) = rest.split_first() {
-        rest = tail;
-        match byte {
-            b'+' => bytes.push(b' '),
-            b'%' => {
-                let (digits, tail) = rest.split_at_checked(2).ok_or_else(bad)?;
-                let digits = std::str::from_utf8(digits).map_err(|_| bad())?;
-                bytes.push(u8::from_str_radix(digits, 16).map_err(|_| bad())?);
-                rest = tail;
-            }
-            byte => bytes.push(byte),
-        }
+    // The library would keep a malformed escape as it is, and so name another listing.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !raw.split('%').skip(1).all(is_escape) {
+        return Err(bad());
     }
-    String::from_utf8(bytes).map_err(|_| bad())
+    percent_decode_str(&raw.replace('+', " ")).decode_utf8().map(String::from).map_err(|_| bad())
 }
 
 /// Extracts a single percent-decoded path parameter.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::credential::Credential;
 use super::credentials::Access;
 use super::permission::{Grant, Permission, RequiredAccess};
@@ -137,17 +139,13 @@ pub(crate) fn identity(issuer: Option<&str>, name: &str) -> Option<String> {
     })
 }
 
-/// Percent-encodes every byte that could be mistaken for the separator or for shell syntax.
+/// Every byte that could be mistaken for the separator or for shell syntax. Consumer groups store
+/// the identities of their owners, so this set cannot change.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-').remove(b':').remove(b'/').remove(b'@');
+
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"._-:/@".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 #[cfg(test)]

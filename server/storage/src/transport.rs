@@ -151,9 +151,7 @@ fn in_region(uri: &Uri, from: &str, to: &str) -> Uri {
 
 /// Returns the payload hash of a signed request, or `None` if the payload is unsigned.
 fn payload_digest(headers: &HeaderMap) -> Option<Vec<u8>> {
-    let hex = headers.get(CONTENT_SHA256)?.to_str().ok()?;
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    (0..64).step_by(2).map(byte).collect()
+    hex::decode(headers.get(CONTENT_SHA256)?).ok()
 }
 
 /// Converts an error to the kind from which `object_store` decides whether to retry.

@@ -72,17 +72,49 @@ pub(crate) async fn search(
     Ok(Json(Page { hits: cards.into_iter().zip(hits).filter_map(highlight).collect(), others }))
 }
 
-pub(crate) async fn suggest(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+/// The search service's completions of what a user has typed.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Suggestions {
+    suggestions: Vec<Suggestion>,
+    at: u64,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Suggestion {
+    kind: PlaceKind,
+    text: String,
+    /// The number of listings in this place.
+    listings: u64,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum PlaceKind {
+    City,
+    Street,
+    Zip,
+}
+
+impl Suggestion {
+    /// Returns the ZIP that has all the listings which this suggestion counts, if there is one.
+    fn zip(&self) -> Option<Zip> {
+        match self.kind {
+            PlaceKind::Zip => Zip::try_parse(&self.text),
+            // Cities and streets are counted across all ZIPs.
+            PlaceKind::City | PlaceKind::Street => None,
+        }
+    }
+}
+
+pub(crate) async fn suggest(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Suggestions>> {
     let path = format!("/v1/suggest?{}", uri.query().unwrap_or_default());
-    let mut page = configured(app.search.as_ref(), "search")?.json(&path).await?;
-    if reader.is_limited()
-        && let Some(suggestions) = page["suggestions"].as_array_mut()
-    {
-        // Cities and streets are counted across all ZIPs, so only ZIP suggestions are safe.
-        suggestions.retain(|suggestion| {
-            let zip = suggestion["text"].as_str().and_then(Zip::try_parse);
-            suggestion["kind"] == "zip" && zip.is_some_and(|zip| reader.may_read(&zip))
-        });
+    let mut page: Suggestions = configured(app.search.as_ref(), "search")?.get(&path).await?;
+    if reader.is_limited() {
+        page.suggestions.retain(|one| one.zip().is_some_and(|zip| reader.may_read(&zip)));
     }
     Ok(Json(page))
 }
@@ -100,8 +132,7 @@ pub(crate) fn named_zips(pairs: &[(String, String)]) -> ApiResult<Vec<Zip>> {
 /// Returns the query, unless it selects a view or format that would bypass the console's checks.
 pub(crate) fn public_query(uri: &Uri) -> ApiResult<&str> {
     let query = uri.query().unwrap_or_default();
-    for pair in query.split('&') {
-        let name = params::decode(pair.split('=').next().unwrap_or_default())?;
+    for (name, _) in form_urlencoded::parse(query.as_bytes()) {
         if name == "view" || name == "format" {
             return Err(bad(format!("unknown parameter `{name}`")));
         }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::error::{CONTENTS, StoreError};
 use crate::store::ShardStore;
-use crate::store::key::{self, Key};
+use crate::store::key::Key;
 use crate::store::layout::LayoutError;
 
 /// The doubt about one replica. Clones share the same state.
@@ -53,7 +53,7 @@ impl Doubt {
             LayoutError::Contradiction { what } => what,
             _ => "a value cannot be decoded",
         });
-        let key = key::hex(&Key::State(self.shard).encode());
+        let key = hex::encode(Key::State(self.shard).encode());
         Err(StoreError::Corrupt { what: CONTENTS, key, source })
     }
 

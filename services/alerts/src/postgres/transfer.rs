@@ -4,7 +4,7 @@
 //! hold only one batch in memory. An import is one transaction, so it has no effect if it fails.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 
 use anyhow::ensure;
 use jiff::Timestamp;
@@ -344,10 +344,8 @@ impl Import {
     fn add_history(&mut self, listing: &str, history: &History) -> Result<()> {
         let stamp = history.entries.last().map_or(0, |entry| entry.stamp);
         self.last_stamp = self.last_stamp.max(stamp);
-        let mut hex = "\\x".to_string();
-        for byte in packed::compressor()?.compress(&serde_json::to_vec(history)?)? {
-            write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
-        }
+        let events = packed::compressor()?.compress(&serde_json::to_vec(history)?)?;
+        let hex = format!("\\x{}", hex::encode(events));
         self.push(
             "histories (listing, stamp, events)",
             &[field(listing), field(stamp), Some(hex)],
