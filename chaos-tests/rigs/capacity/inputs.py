@@ -122,7 +122,7 @@ def change_costs(site: Bench) -> Costs:
         site.serve("comps", "comps", "--data", "NAME")
         site.serve("search", "search", "--data", "NAME")
         site.serve("console", "console")
-    site.serve("warehouse", "warehouse", "--to", "tables", "--every", "10")
+    site.serve("warehouse", "warehouse", "--warehouse", "tables", "--every", "10")
     site.serve("backup", "backup", "--to", "backup", "--every", "5")
     site.settle()
     index = sum(file.stat().st_size for file in (site.directory / "search-0").rglob("*"))

@@ -204,7 +204,7 @@ class Installation(Site):
                                 "--comps", comps.url, "--listing-page", "https://example.com/homes/{id}")
             self.serve("console", "console", "--search", search.url, "--comps", comps.url, "--alerts", alerts.url,
                        "--cache", "NAME")
-            self.serve("warehouse", "warehouse", "--to", "tables", "--member", "NAME", "--every", str(every))
+            self.serve("warehouse", "warehouse", "--warehouse", "tables", "--member", "NAME", "--every", str(every))
             self.serve("backup", "backup", "--to", "backup", "--group", "backup", "--member", "NAME",
                        "--every", str(min(every, 10)))
             if self.topic:

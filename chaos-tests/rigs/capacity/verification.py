@@ -38,7 +38,7 @@ class Verification:
             "cluster": ["--deadline-ms", "60000"],
             "search": [*(site["search"].name if word == "NAME" else word for word in site.index), *within],
             "comps": ["--comps", site["comps"].url],
-            "warehouse": ["--at", "tables", *within],
+            "warehouse": ["--warehouse", "tables", *within],
             "backup": ["--from", "backup"],
             **({"kafka": site.topic} if site.topic and not site.broker else {}),
         }

@@ -29,7 +29,7 @@ class Usage:
 
 
 def run(tables: Path, *words: object) -> Usage:
-    command = [sys.argv[1], *map(str, words), "--at", str(tables), "--log", "warn"]
+    command = [sys.argv[1], *map(str, words), "--warehouse", str(tables), "--log", "warn"]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     _, status, usage = os.wait4(process.pid, 0)
     assert status == 0, command

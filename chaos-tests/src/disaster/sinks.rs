@@ -17,7 +17,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const SERVERS: [(&str, &str); 3] = [
     ("alerts", "platbook alerts --data alerts --listen $LISTEN --wait 1"),
     ("search", "platbook search --data $INDEX --listen $LISTEN"),
-    ("warehouse", "platbook warehouse --to $TABLES --listen $LISTEN --every 1"),
+    ("warehouse", "platbook warehouse --warehouse $TABLES --listen $LISTEN --every 1"),
 ];
 const KAFKA: (&str, &str) =
     ("kafka", "platbook kafka --brokers $BROKERS --topic $TOPIC --listen $LISTEN");

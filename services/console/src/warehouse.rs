@@ -175,7 +175,7 @@ impl Warehouse {
         let _slot = self.slots.acquire().await?;
         let command = || {
             let mut command = subprocess("platbook-sql", "services/sql")?;
-            command.args(["@pipe", "--at", &self.location, "--memory-mib", "512"]);
+            command.args(["@pipe", "--warehouse", &self.location, "--memory-mib", "512"]);
             command.args(["--seconds", &QUERY_TIMEOUT.as_secs().to_string()]);
             Ok(command)
         };
@@ -208,7 +208,7 @@ fn subprocess(name: &'static str, package: &'static str) -> anyhow::Result<Comma
 
 async fn compare(location: String, env: Vec<(&'static str, OsString)>) -> anyhow::Result<Value> {
     let mut command = subprocess("platbook-warehouse", "services/warehouse")?;
-    command.args(["verify", "--at", &location]).envs(env);
+    command.args(["verify", "--warehouse", &location]).envs(env);
     let output = timeout(VERIFY_TIMEOUT, command.output()).await.with_context(|| {
         format!("verification timed out: run `platbook warehouse verify --warehouse {location}`")
     })??;

@@ -111,7 +111,11 @@ pub(crate) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
     let tables = scratch.path().join("tables");
     let warehouse = |words: &[&str]| {
         took(
-            Command::new(&program).args(words).arg("--at").arg(&tables).current_dir(scratch.path()),
+            Command::new(&program)
+                .args(words)
+                .arg("--warehouse")
+                .arg(&tables)
+                .current_dir(scratch.path()),
         )
     };
     let mut report = Report { versions: args.versions, ..Report::default() };

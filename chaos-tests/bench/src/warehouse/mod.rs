@@ -107,7 +107,7 @@ pub(crate) async fn run(args: WarehouseArgs) -> anyhow::Result<()> {
         write(&copy, &listings)?;
         let at = timestamp(FIRST_MS + u64::from(number) * APART_MS);
         let import = ["import".as_ref(), copy.as_os_str(), "--as-of".as_ref(), at.as_ref()];
-        let took = took(Command::new(&warehouse).args(import).arg("--at").arg(&tables))?;
+        let took = took(Command::new(&warehouse).args(import).arg("--warehouse").arg(&tables))?;
         let report: Value =
             serde_json::from_str(&took.said).context("parsing the import report")?;
         tracing::info!(number, wall = ?took.wall, %report, "imported");
@@ -119,16 +119,16 @@ pub(crate) async fn run(args: WarehouseArgs) -> anyhow::Result<()> {
         }
         copies.push(imported);
     }
-    let compacted = took(Command::new(&warehouse).arg("compact").arg("--at").arg(&tables))?;
+    let compacted = took(Command::new(&warehouse).arg("compact").arg("--warehouse").arg(&tables))?;
     let mut asks = Command::new(&warehouse);
-    let status = took(asks.args(["status", "-o", "json", "--at"]).arg(&tables))?.said;
+    let status = took(asks.args(["status", "-o", "json", "--warehouse"]).arg(&tables))?.said;
     let status: Value = serde_json::from_str(&status).context("parsing the warehouse status")?;
     let mut responses = Vec::new();
     for _ in 0..args.questions {
         let zip = &listings[random.random_range(0..listings.len())].zip;
         let at = FIRST_MS + random.random_range(0..=u64::from(args.copies)) * APART_MS;
         let mut asks = Command::new(&sql);
-        asks.args(["@market", zip, &timestamp(at), "-o", "csv", "--at"]).arg(&tables);
+        asks.args(["@market", zip, &timestamp(at), "-o", "csv", "--warehouse"]).arg(&tables);
         responses.push(took(&mut asks)?.wall);
     }
     responses.sort_unstable();

@@ -147,7 +147,7 @@ pub(crate) async fn sinks(cluster: &Cluster, dir: &Path) -> Vec<(Process, String
         ("search", Some("--data")),
         ("alerts", Some("--data")),
         ("comps", Some("--data")),
-        ("warehouse", Some("--to")),
+        ("warehouse", Some("--warehouse")),
         ("backup", Some("--to")),
         ("console", None),
     ] {

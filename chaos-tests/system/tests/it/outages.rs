@@ -14,9 +14,9 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(90);
 /// Commands in which `DOWN` is an address that refuses connections, each with words that its
 /// metrics or its log then contain.
 const SERVICES: [(&str, &str); 10] = [
-    ("warehouse --to s3://data/tables", "Last error: cannot open the storage"),
+    ("warehouse --warehouse s3://data/tables", "Last error: cannot open the storage"),
     ("backup --to s3://data/backup", "Last error: cannot open the storage"),
-    ("sql serve --at s3://data/tables", "waiting for the warehouse"),
+    ("sql serve --warehouse s3://data/tables", "waiting for the warehouse"),
     ("ingest --queue-url http://DOWN/0/listings", "queue_unavailable Last error: "),
     ("kafka --brokers DOWN", "the Kafka client reported an error"),
     ("search --engine-url http://DOWN", "Last error: "),

@@ -9,7 +9,7 @@ the backup through a consumer group. */}}
 
 {{- with .Values.warehouse.to }}
 {{- /* The member name defaults to the pod's name, which a restarted container keeps. */}}
-{{- $args := list "warehouse" "--listen" "[::]:8084" "--to" . }}
+{{- $args := list "warehouse" "--listen" "[::]:8084" "--warehouse" . }}
 {{- with $.Values.warehouse.derivedRetentionHours }}
 {{- $args = concat $args (list "--derived-retention-hours" (toString (int .))) }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- $part := dict "root" . "component" "sql" "values" .Values.sql "port" 5433 "portName" "postgres" "protocol" "tcp" "preStop" 5 }}
 {{- include "platbook.endpoint" $part }}
 {{- include "platbook.budget" $part }}
-{{- $args := list "sql" "serve" "--listen" "[::]:5433" "--at" $at }}
+{{- $args := list "sql" "serve" "--listen" "[::]:5433" "--warehouse" $at }}
 {{- if and .Values.console.enabled .Values.console.exposed .Values.console.members }}
 {{- $args = append $args (printf "--keys=https://%s-console.%s.svc:8083" (include "platbook.fullname" .) .Release.Namespace) }}
 {{- end }}

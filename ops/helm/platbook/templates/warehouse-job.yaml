@@ -2,13 +2,13 @@
 {{- with $job.command }}
 {{- $parts := $job.parts | default 16 | int }}
 {{- $at := required "warehouse.job requires warehouse.to" $.Values.warehouse.to }}
-{{- $args := list "warehouse" . "--at" $at "--part" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts) }}
+{{- $args := list "warehouse" . "--warehouse" $at "--part" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts) }}
 {{- $imports := eq . "import-versions" }}
 {{- if $imports }}
 {{- if not $job.files }}
 {{- fail "warehouse.job.command=import-versions requires warehouse.job.files" }}
 {{- end }}
-{{- $args = concat (list "warehouse" . "--at" $at "--pod" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts)) $job.files }}
+{{- $args = concat (list "warehouse" . "--warehouse" $at "--pod" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts)) $job.files }}
 {{- end }}
 {{- range $job.flags }}
 {{- $args = append $args (toString .) }}

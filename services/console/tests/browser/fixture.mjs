@@ -129,12 +129,12 @@ export async function writeExamples() {
     }),
   ]);
   // The warehouse keeps only the versions that follow its first snapshot.
-  await run("warehouse --to tables --until-now");
+  await run("warehouse --warehouse tables --until-now");
   await amend("bargain", { ListPrice: 640_000, PriceChangeTimestamp: `${daysAgo(50)}T12:00:00Z` });
   await amend("bargain", { ListPrice: 480_000, PriceChangeTimestamp: `${daysAgo(10)}T12:00:00Z` });
   await amend("reduced", { ListPrice: 800_000 });
   await amend("sold", { StandardStatus: "Closed", ClosePrice: 660_000, CloseDate: "2024-12-01" });
-  await run("warehouse --to tables --until-now");
+  await run("warehouse --warehouse tables --until-now");
 }
 
 /** @type {(name: string, flags?: string) => Promise<void>} */

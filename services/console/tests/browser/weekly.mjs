@@ -27,7 +27,7 @@ const startWeb = (flags = "--uploads uploads") =>
     "web",
     `console ${SIGN_IN} --operator --search ${urls.search} --alerts ${urls.alerts} --warehouse tables ${flags}`,
   );
-const archive = () => run("warehouse --to tables --until-now");
+const archive = () => run("warehouse --warehouse tables --until-now");
 const forSale = async () => (await json(`${urls.search}/v1/search?q=for+sale`)).total;
 
 /** Reviews an export of the homes from `first` on. Only a price cut changes a modification time. */

@@ -16,7 +16,10 @@ fn timeline(warehouse: &Warehouse, words: &[&str]) -> Vec<Value> {
     let path = warehouse.dir.with_file_name("request");
     std::fs::write(&path, json!([1, words]).to_string()).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_platbook-sql"));
-    command.args(["@pipe", "--at"]).arg(&warehouse.dir).stdin(std::fs::File::open(path).unwrap());
+    command
+        .args(["@pipe", "--warehouse"])
+        .arg(&warehouse.dir)
+        .stdin(std::fs::File::open(path).unwrap());
     let text = String::from_utf8(command.output().unwrap().stdout).unwrap();
     let rows = text.strip_suffix("1 .\n").expect(&text).lines();
     let rows = rows.map(|line| line[2..].parse::<Value>().unwrap());

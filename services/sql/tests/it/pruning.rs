@@ -39,7 +39,8 @@ pub(crate) fn opened_anywhere(warehouse: &Warehouse, words: &[&str]) -> Vec<Stri
         command.stdin(requests);
     }
     command.args(["-c", include_str!("../opened_files.py")]).arg(&warehouse.dir).arg(BINARY);
-    let output = command.args(words).arg("--at").arg(&warehouse.dir).output().expect("Python runs");
+    let output =
+        command.args(words).arg("--warehouse").arg(&warehouse.dir).output().expect("Python runs");
     succeeded(&output);
     String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect()
 }
@@ -50,7 +51,7 @@ fn assert_complete(warehouse: &Warehouse, table: &str, filters: &[&str]) {
         let columns = filters.iter().enumerate();
         let columns: Vec<_> = columns.map(|(at, f)| format!("{} AS c{at}", column(f))).collect();
         let mut command = Command::new(BINARY);
-        command.arg(format!("SELECT {} {rest}", columns.join(", "))).arg("--at");
+        command.arg(format!("SELECT {} {rest}", columns.join(", "))).arg("--warehouse");
         let output = command.arg(&warehouse.dir).output().expect("the program runs");
         succeeded(&output);
         serde_json::from_slice::<Value>(&output.stdout).expect("JSON")

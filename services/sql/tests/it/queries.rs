@@ -30,7 +30,13 @@ pub(crate) fn both(tables: &Path, words: &[&str]) -> (String, String) {
 
 pub(crate) fn sql(tables: &Path, query: &str, flags: &[&str]) -> Output {
     let mut command = Command::new(BINARY);
-    command.arg(query).arg("--at").arg(tables).args(flags).output().expect("the program runs")
+    command
+        .arg(query)
+        .arg("--warehouse")
+        .arg(tables)
+        .args(flags)
+        .output()
+        .expect("the program runs")
 }
 
 /// Returns the result rows as arrays.
@@ -73,7 +79,7 @@ fn predefined_queries(warehouse: &Warehouse) {
 fn closed_pipes(tables: &Path) {
     for format in ["csv", "json", "ndjson"] {
         let mut command = Command::new(BINARY);
-        command.args(["SELECT * FROM range(200000)", "-o", format, "--at"]).arg(tables);
+        command.args(["SELECT * FROM range(200000)", "-o", format, "--warehouse"]).arg(tables);
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut child = child.expect("the program runs");
         child.stdout.take().expect("a pipe").read_exact(&mut [0; 100]).expect("the first rows");

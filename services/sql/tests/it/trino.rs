@@ -172,7 +172,7 @@ async fn trino_returns_the_same_rows_for_every_predefined_query() {
     let trino = Trino::register(&warehouse.dir).await;
     let at = warehouse.dir.to_str().expect("UTF-8");
     let compare = async |words: &[&str], statement: &str| {
-        let ours = sql(&[words, &["--at", at, "-o", "json"]].concat());
+        let ours = sql(&[words, &["--warehouse", at, "-o", "json"]].concat());
         let ours: Vec<Row> = serde_json::from_str(&ours).expect("JSON");
         let theirs = trino.run(statement).await;
         assert!(!ours.is_empty(), "{words:?} returns no rows");

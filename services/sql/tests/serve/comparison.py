@@ -50,7 +50,7 @@ def import_listings():
                 }
                 listing |= sale | {"StandardStatus": "Closed"}
             print(json.dumps(listing), file=file)
-    platbook("warehouse import listings.ndjson --as-of 2026-05-01 --at warehouse")
+    platbook("warehouse import listings.ndjson --as-of 2026-05-01 --warehouse warehouse")
 
 
 def copy_tables(ours, theirs, tables):
@@ -60,7 +60,7 @@ def copy_tables(ours, theirs, tables):
         columns = ", ".join(f'"{row[0]}" {TYPES.get(row[1], "timestamptz")}' for row in described)
         theirs.execute(f"CREATE TABLE {table} ({columns})")
         with theirs.cursor().copy(f"COPY {table} FROM STDIN (FORMAT csv, HEADER)") as copy:
-            copy.write(platbook("sql --at warehouse -o csv", f"SELECT * FROM {table}"))
+            copy.write(platbook("sql --warehouse warehouse -o csv", f"SELECT * FROM {table}"))
 
 
 @dataclass

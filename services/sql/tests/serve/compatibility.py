@@ -11,6 +11,6 @@ with server() as address, postgres() as reference:
     command = ["psql", "-XAtw", address, "-c", "SELECT count(*) FROM listing_sales"]
     early = subprocess.run(command, capture_output=True, text=True, check=True)
     assert early.stdout == "0\n" and "warehouse compact" in early.stderr, early
-    platbook("warehouse compact --at warehouse")
+    platbook("warehouse compact --warehouse warehouse")
     for check in comparison.compare, *drivers.CHECKS:
         check(address, reference)

@@ -52,7 +52,7 @@ def warehouse(command: str) -> None:
     assert libraries, "libfaketime is missing; run `make setup`"
     clock = {"LD_PRELOAD": str(libraries[0]), "FAKETIME": "@2026-02-06 12:00:00", "TZ": "UTC"}
     environment = os.environ | clock | {"FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    words = [PLATBOOK, "warehouse", *command.split(), "--at", "warehouse"]
+    words = [PLATBOOK, "warehouse", *command.split(), "--warehouse", "warehouse"]
     subprocess.run(words, env=environment, stdout=subprocess.DEVNULL, check=True)
 
 
@@ -149,7 +149,7 @@ class Comparison:
         return Result(answer.rows, " ".join(self.notices), answer.error)
 
     def through_command(self, sql: str) -> Result:
-        flags = f"--at warehouse -o json --seconds {SECONDS_MAX}".split()
+        flags = f"--warehouse warehouse -o json --seconds {SECONDS_MAX}".split()
         done = subprocess.run(
             [PLATBOOK_SQL, *flags, sql], capture_output=True, text=True, check=False
         )

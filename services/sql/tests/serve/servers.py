@@ -23,7 +23,7 @@ def platbook(command, *more):
 @contextmanager
 def server(flags=""):
     """Serves the tables in ./warehouse, and yields the address."""
-    command = f"sql serve --at warehouse --listen 127.0.0.1:0 {flags}".split()
+    command = f"sql serve --warehouse warehouse --listen 127.0.0.1:0 {flags}".split()
     with subprocess.Popen([PLATBOOK, *command], stderr=subprocess.PIPE, text=True) as process:
         try:
             line = next(line for line in process.stderr if "serving" in line)

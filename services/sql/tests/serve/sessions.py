@@ -60,7 +60,7 @@ def notices(db):
     assert db.execute(count).fetchone() == (4,) and "integer division" in found.pop()
     sales = Path("sales.ndjson")
     sales.write_text(sales.read_text().replace("400000", "410000"))
-    platbook("warehouse import sales.ndjson --as-of 2026-12-03 --at warehouse")
+    platbook("warehouse import sales.ndjson --as-of 2026-12-03 --warehouse warehouse")
     assert db.execute(count).fetchone() == (5,)
     db.execute("@trends 98103")
     assert "stale" in found.pop()

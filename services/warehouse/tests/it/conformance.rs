@@ -60,7 +60,10 @@ impl Subject for Tables {
         }
         Launch {
             binary: env!("CARGO_BIN_EXE_platbook-warehouse").into(),
-            args: vec![format!("--to={}", self.warehouse.dir.display()), "--every=1".to_string()],
+            args: vec![
+                format!("--warehouse={}", self.warehouse.dir.display()),
+                "--every=1".to_string(),
+            ],
             env: env.into_iter().map(|(name, value)| (name.to_string(), value)).collect(),
         }
     }

@@ -111,7 +111,7 @@ async fn faults_are_reported_and_lose_no_data() {
     std::fs::write(&path, &whole[..whole.len() / 2]).expect("is written");
     let name = format!("{version:020}.json");
     let mut status = Command::new(program("platbook-warehouse"));
-    assert!(error(status.args(["status", "--at"]).arg(&warehouse.dir)).contains(&name));
+    assert!(error(status.args(["status", "--warehouse"]).arg(&warehouse.dir)).contains(&name));
     assert!(error(&mut warehouse.command(&["--until-now"])).contains(&name));
     std::fs::write(&path, &whole).expect("is written");
 

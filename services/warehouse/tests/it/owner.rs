@@ -9,8 +9,8 @@ use platbook_chaos_tests::{Process, Program, wait};
 use platbook_conformance::replace_dir;
 use serde_json::{Value, json};
 
-const CATCH_UP: &str = "warehouse --to tables --until-now";
-const VERIFY: &str = "warehouse verify --at tables";
+const CATCH_UP: &str = "warehouse --warehouse tables --until-now";
+const VERIFY: &str = "warehouse verify --warehouse tables";
 
 /// Loads ten listings in ten ZIPs, so that both shards receive some.
 fn load(store: &AuthenticatedStore, dir: &Path, prefix: &str) {
@@ -34,7 +34,7 @@ async fn another_consumer_cannot_join_and_the_warehouse_rewinds_its_own_group() 
     let dir = temporary.path();
     let store = AuthenticatedStore::start(dir).await.unwrap();
     std::fs::create_dir(dir.join("tables")).unwrap();
-    let error = store.run("service", "warehouse status --at tables").unwrap_err();
+    let error = store.run("service", "warehouse status --warehouse tables").unwrap_err();
     let create = suggested(&error, "warehouse --warehouse").replace("LOCATION", "tables");
     load(&store, dir, "A");
     store.run("service", &format!("{create} --until-now")).unwrap();
@@ -65,7 +65,7 @@ fn start(dir: &Path, name: &str, flags: &[&str], env: Vec<(String, String)>) -> 
 }
 
 fn start_warehouse(store: &AuthenticatedStore, dir: &Path) -> Process {
-    let to = format!("--to={}", dir.join("tables").display());
+    let to = format!("--warehouse={}", dir.join("tables").display());
     start(dir, "warehouse", &["--every=1", "--listen=127.0.0.1:0", &to], store.env("service"))
 }
 

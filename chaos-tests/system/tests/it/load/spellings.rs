@@ -95,12 +95,12 @@ fn check_projection(listing: &Value, sample: &Sample) {
 }
 
 fn check_warehouse(tables: &str, router: &str, samples: &[(String, Sample)]) {
-    run(&["warehouse", "--to", tables, "--until-now", "--router", router]);
+    run(&["warehouse", "--warehouse", tables, "--until-now", "--router", router]);
     let query = format!(
         "SELECT {COLUMNS}, count(*) AS n FROM listing_changes WHERE visibility = 'public' \
          GROUP BY {COLUMNS} ORDER BY zip"
     );
-    let rows = run(&["sql", "--at", tables, &query]);
+    let rows = run(&["sql", "--warehouse", tables, &query]);
     assert_eq!(rows.lines().count(), samples.len(), "{rows}");
     for (row, (_, sample)) in rows.lines().zip(samples) {
         let row: Value = serde_json::from_str(row).expect("JSON");

@@ -198,7 +198,8 @@ async fn psql_needs_an_sql_key_and_its_query_ends_when_the_key_is_revoked() {
     let mut firm = Firm::start().await;
     let owner = first_administrator(&firm).await;
     let secrets = create_keys(&firm, &owner).await;
-    firm.site.run(&format!("warehouse --to tables --until-now {}", firm.site.client_flags()));
+    firm.site
+        .run(&format!("warehouse --warehouse tables --until-now {}", firm.site.client_flags()));
     let flags = format!("--tls operator-services --keys {}", firm.site.url("console"));
     firm.site.start("sql", &format!("sql serve --warehouse tables --seconds 60 {flags}"), "").await;
     let psql = |password: &str| {

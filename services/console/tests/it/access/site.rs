@@ -78,7 +78,7 @@ impl Site {
         let silent = self.silent.local_addr().expect("an address");
         for (name, flags) in [
             ("ingest", format!("--queue-url http://{silent}/000000000000/listings")),
-            ("warehouse", format!("--to tables {GUARD}")),
+            ("warehouse", format!("--warehouse tables {GUARD}")),
             ("comps", format!("--data comps {GUARD}")),
             ("backup", format!("--to backup {GUARD}")),
             ("kafka", format!("--brokers {silent} --topic listings {GUARD}")),

@@ -53,7 +53,8 @@ impl Fixture {
             partner: site.token("partner", "read"),
             site,
         };
-        let export = format!("warehouse --to tables --until-now {}", fixture.site.client_flags());
+        let export =
+            format!("warehouse --warehouse tables --until-now {}", fixture.site.client_flags());
         fixture.put("inside", "98103", 1, &[]).await;
         fixture.site.run(&export);
         fixture.put("outside", "10001", 2, &[]).await;

@@ -37,7 +37,7 @@ impl Site {
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(program("platbook-warehouse"));
-        command.args(line.split(' ')).args(["--at", "warehouse"]).current_dir(&self.dir);
+        command.args(line.split(' ')).args(["--warehouse", "warehouse"]).current_dir(&self.dir);
         command
     }
 

@@ -110,7 +110,7 @@ fn invalid_records_are_counted_and_logged_with_their_line() {
     import
         .args(["import", "--as-of", "2024-05-01", "--partial"])
         .arg(&file)
-        .arg("--at")
+        .arg("--warehouse")
         .arg(&tables);
     let output = import.output().expect("the program runs");
     let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
@@ -143,7 +143,7 @@ fn a_snapshot_deletes_nothing_from_another_source_or_from_a_missing_page() {
         std::fs::write(dir.path().join("m"), format!("id_prefix = '{prefix}'"))
             .expect("is written");
         let mut command = Command::new(store::program("platbook-warehouse"));
-        command.args(["import", "page", "--mapping=m", "--at=tables", "--as-of", day]);
+        command.args(["import", "page", "--mapping=m", "--warehouse=tables", "--as-of", day]);
         let output = command.current_dir(&dir).output().expect("the program runs");
         serde_json::from_slice::<Value>(&output.stdout).ok().map(|report| report["gone"].clone())
     };
@@ -159,7 +159,7 @@ fn a_piped_snapshot_records_moves_and_only_the_last_of_two_duplicates() {
     let warehouse = Warehouse::offline(dir.path());
     let import = |day: &str, listings: &[(&str, &str, u32)]| {
         let mut command = Command::new(store::program("platbook-warehouse"));
-        command.args(["import", "/dev/stdin", "--as-of", day, "--at"]).arg(&warehouse.dir);
+        command.args(["import", "/dev/stdin", "--as-of", day, "--warehouse"]).arg(&warehouse.dir);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut process = command.spawn().expect("the program starts");
         let mut pipe = process.stdin.take().expect("is piped");

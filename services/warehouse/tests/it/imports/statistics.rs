@@ -95,7 +95,7 @@ fn imports_use_the_field_mapping_and_only_a_rebuild_applies_a_new_one() {
         [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap())
     };
     let [_, log] =
-        run(&format!("warehouse import portal.csv --at LOCATION --as-of {}", days_ago(1)));
+        run(&format!("warehouse import portal.csv --warehouse LOCATION --as-of {}", days_ago(1)));
     let rebuild = suggested(&log, "warehouse rebuild");
     std::fs::write(&config, format!("{keys}price = '/OFFER'\n")).unwrap();
     assert_eq!(run(&rebuild)[0].parse::<serde_json::Value>().unwrap()["files"], 1);

@@ -122,7 +122,7 @@ impl Warehouse {
 
     pub(crate) fn command(&self, flags: &[&str]) -> Command {
         let mut command = Command::new(program("platbook-warehouse"));
-        command.args(["--router", &self.router, "--to"]).arg(&self.dir).args(flags);
+        command.args(["--router", &self.router, "--warehouse"]).arg(&self.dir).args(flags);
         command.envs(self.env.iter().cloned());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -147,7 +147,8 @@ impl Warehouse {
     /// Runs a subcommand and parses its output.
     pub(crate) fn act(&self, words: &[&str]) -> Value {
         let mut command = Command::new(program("platbook-warehouse"));
-        let command = command.args(words).arg("--at").arg(&self.dir).envs(self.env.iter().cloned());
+        let command =
+            command.args(words).arg("--warehouse").arg(&self.dir).envs(self.env.iter().cloned());
         let output = command.output().expect("the program runs");
         succeeded(&output);
         serde_json::from_slice(&output.stdout).expect("JSON")
