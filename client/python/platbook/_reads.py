@@ -20,7 +20,7 @@ UNASSIGNED_ZIP = "99999"
 IDS_MAX = 100
 # Proxies commonly limit a request line to 8 KiB.
 IDS_BYTES_MAX = 6_000
-# The router sends lines for a projection, as does a release without stored frames.
+# The router sends lines for a projection.
 FRAMES_OR_LINES = {"Accept": f"{MEDIA_TYPE}, {NDJSON};q=0.9"}
 
 

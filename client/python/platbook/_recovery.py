@@ -69,13 +69,7 @@ class Reconnector:
 
 
 def _is_serving(router: Transport) -> bool:
-    try:
-        return router.document(Call("GET", "/v1/restore")).get("state") == "serving"
-    except Refused as error:
-        # A cluster below format level 3 cannot be restored.
-        if error.code in ("earlier_release", "forbidden", "not_found"):
-            return True
-        raise
+    return router.document(Call("GET", "/v1/restore")).get("state") == "serving"
 
 
 def is_lost(router: Transport, sealed: str) -> bool:

@@ -53,7 +53,7 @@ impl Part {
     fn state_in(&self, process: &Process) -> Option<State> {
         let value = |name| process.metric(&format!("backup_{name}{{part=\"{}\"}}", self.label));
         let Some(seconds) = value("restorable_timestamp_seconds") else {
-            // It is down or runs an earlier release, and may be responsible for some shards.
+            // It is down, and may be responsible for some shards.
             return (process.command() == self.command).then_some(State::Unknown);
         };
         let faults = [

@@ -28,9 +28,8 @@ pub(crate) const RETRY_DELAY_MS: u64 = 10_000;
 /// After a slow answer, emails do without optional estimates for this long.
 const SLOW_MS: u64 = 30_000;
 
-/// The reasons besides caveats that warn. An earlier release reports leased land only as a reason.
-const WARNINGS: [&str; 5] =
-    ["land_lease", "suspect", "suspect_words", "unbuilt", "unknown_condition"];
+/// The reasons besides caveats that warn.
+const WARNINGS: [&str; 4] = ["suspect", "suspect_words", "unbuilt", "unknown_condition"];
 
 const MISS_LIFETIME: Duration = Duration::from_secs(300);
 const MISSES_MAX: usize = 100_000;
@@ -73,7 +72,7 @@ pub(crate) struct Estimate {
     pub(crate) discount: Option<f64>,
     level: Option<String>,
     confidence: Option<String>,
-    /// Absent if the comps service is of an earlier release.
+    /// Absent if there is no estimate, and in the valuations that are stored for digests.
     #[serde(default, skip_serializing)]
     pub(crate) value: Option<MarketValue>,
 }

@@ -22,7 +22,7 @@ pub(crate) enum Verdict {
     /// With the sentences for the email, if the search has a plan.
     Meets(Option<String>),
     Fails,
-    /// The comps service is unavailable, or of an earlier release.
+    /// The comps service is unavailable, or has not supplied what the strategy needs.
     Unknown,
 }
 

@@ -16,7 +16,7 @@ use platbook_protocol::correction::{FUTURE_MS, follow_time, is_correction};
 use platbook_protocol::{TimeMs, token};
 use platbook_runtime::{
     ClusterIdentity, Ended, Flow, Gap, GapPolicy, Monitor, Progress, Sink, SinkError,
-    StreamOptions, consume, decode_token, is_unsupported, retry,
+    StreamOptions, consume, decode_token, retry,
 };
 use platbook_server::Clock;
 use tokio::sync::watch;
@@ -158,11 +158,10 @@ pub(crate) struct Writer {
     last: Option<(Name, Token)>,
     last_written_at: Instant,
     shards: Vec<ShardId>,
-    /// The position after the buffered ordering records. `None` while the cluster exports none.
+    /// The position after the buffered ordering records. `None` before the first export.
     ordering: Option<OrderingPosition>,
     /// The position in the ordering state at the end of the last file.
     written_ordering: Option<OrderingPosition>,
-    has_warned: bool,
     /// Whether the files contain a complete snapshot.
     is_complete: bool,
     /// Every change acknowledged before this time has been received.
@@ -192,7 +191,6 @@ impl Writer {
             shards: Vec::new(),
             ordering: None,
             written_ordering: None,
-            has_warned: false,
             is_complete: false,
             resolved: TimeMs(0),
             newest: TimeMs(0),
@@ -276,12 +274,6 @@ impl Writer {
             let export = match client.admin().export_ordering(cursor).await {
                 Ok(export) if export.cluster == self.backup.cluster.to_string() => export,
                 Ok(_) => return Ok(Some(anyhow!("the cluster has been replaced"))),
-                Err(error) if self.ordering.is_none() && is_unsupported(&error) => {
-                    if !std::mem::replace(&mut self.has_warned, true) {
-                        tracing::warn!(%error, "backing up listings without their ordering state");
-                    }
-                    return Ok(None);
-                }
                 Err(error) => return Ok(Some(error.into())),
             };
             let page = export.page;

@@ -161,9 +161,8 @@ interface Estimate {
   estimate: number;
   p10: number;
   p90: number;
-  /** The next two are absent while the comps service is of an earlier release. */
-  value?: MarketValue | null;
-  inputs?: Inputs | null;
+  value: MarketValue | null;
+  inputs: Inputs | null;
   /** The result of the terms in the request, or in a list that of the user's saved ones. */
   offer?: Outcome;
   asking_price: number | null;

@@ -42,6 +42,5 @@ pub use gap::{Gap, GapPolicy};
 pub use group::{GroupSink, Until, consume_group};
 pub use monitor::Monitor;
 pub use remote::Remote;
-pub use restore::is_unsupported;
 pub use roster::{Assignment, Roster};
 pub use sink::{Flow, Progress, Sink, SinkError, StreamOptions};

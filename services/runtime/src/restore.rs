@@ -18,19 +18,8 @@ const POLLS_PER_MESSAGE: u64 = 120;
 
 /// Returns the cluster's state, and the position at the end of its restore if it had one.
 pub(crate) async fn status(client: &Client) -> Result<(RestoreState, Option<Token>), SinkError> {
-    match client.admin().restore_status().await {
-        Ok(status) => Ok((status.state, status.token.map(Token::from))),
-        Err(error) if is_unsupported(&error) => Ok((RestoreState::Serving, None)),
-        Err(error) => Err(SinkError::transient(error)),
-    }
-}
-
-/// Returns whether a backup or restore request failed because the cluster is below format level 3.
-/// An earlier router responds with 404, or with 403 because unknown paths require `operate`.
-pub fn is_unsupported(error: &platbook_client::Error) -> bool {
-    use platbook_protocol::problem::Code::{EarlierRelease, Forbidden, NotFound};
-    let code = error.problem().and_then(|problem| problem.known_code());
-    matches!(code, Some(EarlierRelease | Forbidden | NotFound))
+    let status = client.admin().restore_status().await.map_err(SinkError::transient)?;
+    Ok((status.state, status.token.map(Token::from)))
 }
 
 /// Waits until the cluster has been restored, or has received listings in another way. Returns the

@@ -12,7 +12,7 @@ use platbook_client::changes::Filter;
 use platbook_delta::scope::Scope;
 use platbook_protocol::backup::RestoreState;
 use platbook_runtime::verify::{PARTITIONS, Versions, scan_store};
-use platbook_runtime::{ClusterIdentity, SinkError, is_unsupported};
+use platbook_runtime::{ClusterIdentity, SinkError};
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
@@ -77,11 +77,9 @@ impl Succession {
         previous: &str,
         cluster: ClusterIdentity,
     ) -> Result<(RestoreState, bool), SinkError> {
-        let (state, is_restored) = match self.client.admin().restore_status().await {
-            Ok(status) => (status.state, status.token.is_some()),
-            Err(error) if is_unsupported(&error) => (RestoreState::Serving, false),
-            Err(error) => return Err(SinkError::transient(error)),
-        };
+        let status = self.client.admin().restore_status().await.map_err(SinkError::transient)?;
+        let state = status.state;
+        let is_restored = status.token.is_some();
         let identity = cluster.to_string();
         let id = identity.split('-').next().unwrap_or_default();
         let is_heir = match state {

@@ -58,7 +58,7 @@ fn status(app: &App) -> Status {
     let sum = |count: fn(&Summary) -> usize| held.values().map(count).sum();
     let has_everything = app.engine.database.catalog().has_everything();
     // This replica comes last, so its own counts replace those that it has polled.
-    let counts = all.iter().flat_map(|one| one.listings.iter().flatten().copied());
+    let counts = all.iter().flat_map(|one| one.listings.iter().copied());
     let listings = BTreeMap::from_iter(counts).values().sum();
     let state = app.engine.state();
     let mut pending: BTreeSet<_> = all.iter().flat_map(|one| &one.pending).collect();

@@ -227,20 +227,18 @@ fn print_notes(valuation: &Valuation, is_after_repair: bool) -> Result<()> {
     for reason in valuation.reasons.iter().filter(|reason| is_shown(&reason.kind)) {
         output::line(&format!("    {}", reason.text))?;
     }
-    // A service of an earlier release sends only estimates.
-    let worth = |value: Option<MarketValue>, estimate| value.map(|it| it.price).or(estimate);
-    let as_is = worth(valuation.value, valuation.estimate).filter(|_| is_after_repair);
+    let as_is = valuation.value.filter(|_| is_after_repair);
     let repaired = valuation.after_repair.as_ref().filter(|_| !is_after_repair);
     if !is_after_repair && gap::is_fully_priced(valuation.value) {
         output::line("    Fully priced: its comparables flag it, but it has no gap")?;
     }
-    for (label, amount) in [
+    for (label, value) in [
         ("As it stands", as_is),
-        ("After repair", repaired.and_then(|it| worth(it.value, Some(it.estimate)))),
-        ("If renovated", worth(valuation.renovated, None)),
+        ("After repair", repaired.and_then(|it| it.value)),
+        ("If renovated", valuation.renovated),
     ] {
-        if let Some(amount) = amount {
-            output::line(&format!("    {label}: {}", money(amount)))?;
+        if let Some(value) = value {
+            output::line(&format!("    {label}: {}", money(value.price)))?;
         }
     }
     Ok(())

@@ -74,16 +74,12 @@ fn summary(valuation: &Valuation) -> Vec<(&'static str, Vec<String>)> {
         parts.extend((weight > 0.0).then(|| format!("{weight:.0}% from the asking price")));
         lines.push(("Market value", parts));
     }
-    if let Some(repaired) = &valuation.after_repair {
-        // A service of an earlier release sends only the estimate.
-        let estimate = [repaired.estimate, repaired.p10, repaired.p90];
-        let [price, p10, p90] = repaired.value.map_or(estimate, |it| [it.price, it.p10, it.p90]);
-        let text = format!("{} {}", money(price), range(p10, p90));
-        lines.push(("After repair", vec![text]));
-    }
-    if let Some(value) = valuation.renovated {
-        let text = format!("{} {}", money(value.price), range(value.p10, value.p90));
-        lines.push(("If renovated", vec![text]));
+    let repaired = valuation.after_repair.as_ref().and_then(|repaired| repaired.value);
+    for (label, value) in [("After repair", repaired), ("If renovated", valuation.renovated)] {
+        if let Some(value) = value {
+            let text = format!("{} {}", money(value.price), range(value.p10, value.p90));
+            lines.push((label, vec![text]));
+        }
     }
     if let Some(rent) = &valuation.rent {
         let mut parts = vec![format!("{}/mo {}", money(rent.estimate), range(rent.p10, rent.p90))];

@@ -36,7 +36,7 @@ impl Absences {
         now: Instant,
     ) -> Vec<String> {
         for (name, held) in peers.iter().filter(|(name, _)| members.contains(name)) {
-            let listings: u64 = held.listings.iter().flatten().map(|(_, count)| count).sum();
+            let listings: u64 = held.listings.iter().map(|(_, count)| count).sum();
             let wait = Duration::from_millis(listings / LISTINGS_PER_MS).min(WAIT_MAX);
             let markets = held.markets.iter().map(|(market, _)| *market).collect();
             self.0.insert(name.clone(), Seen { markets, wait, left: None });
@@ -62,7 +62,7 @@ mod tests {
         let markets = [0, 60].into_iter().take(markets).map(|row| MarketId::of(BlockId(row, 0)));
         Holdings {
             markets: markets.clone().map(|id| (id, Summary::default())).collect(),
-            listings: Some(markets.map(|id| (id, listings)).collect()),
+            listings: markets.map(|id| (id, listings)).collect(),
             ..Holdings::default()
         }
     }

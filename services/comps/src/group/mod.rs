@@ -63,13 +63,9 @@ pub(crate) struct Holdings {
     /// Sorted by market.
     pub(crate) markets: Vec<(MarketId, Summary)>,
     pub(crate) pending: BTreeSet<MarketId>,
-    /// The counts of the markets that it stores. A release that stores all of them sends `None`.
-    #[serde(default)]
-    pub(crate) listings: Option<Vec<(MarketId, u64)>>,
-    #[serde(default)]
+    /// The counts of the markets that it stores.
+    pub(crate) listings: Vec<(MarketId, u64)>,
     known: BTreeSet<MarketId>,
-    /// Empty from a release that does not store its fits.
-    #[serde(default)]
     fits: Vec<(Tenure, MarketId, Stamp)>,
     is_lagging: bool,
     inputs: u64,
@@ -82,7 +78,7 @@ pub(crate) fn is_lagging(state: &State, monitor: &Monitor) -> bool {
 
 impl Holdings {
     pub(crate) fn of(engine: &Engine, monitor: &Monitor) -> Holdings {
-        let listings = Some(engine.database.catalog().listings());
+        let listings = engine.database.catalog().listings();
         let state = engine.state();
         Holdings {
             markets: state.held.clone().into_iter().collect(),

@@ -23,17 +23,14 @@ impl Share {
         assignment: BTreeMap<MarketId, Vec<&str>>,
         peers: &BTreeMap<String, Holdings>,
     ) -> Share {
-        // An earlier release knows fewer markets, and cannot be asked for rows.
-        let is_mixed = peers.values().any(|peer| peer.listings.is_none());
         // Rows are expensive to get back, so they are kept until every member has been heard.
         let is_heard = |other: &String| other == member || peers.contains_key(other);
         let is_listed = members.iter().any(|other| other == member);
-        let may_trim = !is_mixed && is_listed && members.iter().all(is_heard);
+        let may_trim = is_listed && members.iter().all(is_heard);
         let mut share = Share { may_trim, ..Share::default() };
         for (market, holders) in assignment {
             let is_ready = |held: &Holdings| held.has(market) && !held.is_lagging;
-            let is_overlooked = is_mixed && !peers.values().any(|peer| peer.has(market));
-            if holders.contains(&member) || is_overlooked {
+            if holders.contains(&member) {
                 share.own.insert(market);
             } else if holders.iter().all(|holder| peers.get(*holder).is_some_and(is_ready)) {
                 share.elsewhere.insert(market);
@@ -49,16 +46,16 @@ mod tests {
 
     use super::*;
 
-    /// The report of `a201da72`, which holds the market of the block (0, 0).
-    const EARLIER: &str = r#"{"markets":[[[0,0],{"sales":0,"leases":0,"flags":0,"has_model":false,
-        "is_based_on_sales":false}]],"pending":[],"is_lagging":false,"inputs":1,"instance":2}"#;
+    /// The report of a member that holds the market of the block (0, 0).
+    const REPORT: &str = r#"{"markets":[[[0,0],{"sales":0,"leases":0,"flags":0,"has_model":false,
+        "is_based_on_sales":false}]],"pending":[],"listings":[],"known":[],"fits":[],
+        "is_lagging":false,"inputs":1,"instance":2}"#;
 
     #[test]
-    fn listings_are_dropped_only_if_every_member_is_heard_and_can_supply_them() {
+    fn listings_are_dropped_only_if_every_member_is_heard() {
         let [held, unheld] = [0, 60].map(|row| MarketId::of(BlockId(row, 0)));
         let members = ["a", "b", "c"].map(String::from);
-        let earlier: Holdings = serde_json::from_str(EARLIER).unwrap();
-        let current = Holdings { listings: Some(Vec::new()), ..earlier.clone() };
+        let current: Holdings = serde_json::from_str(REPORT).unwrap();
         let share = |third: Option<&Holdings>| {
             let reports = [&current].into_iter().chain(third).cloned();
             let peers = members[1..].iter().cloned().zip(reports).collect();
@@ -70,7 +67,5 @@ mod tests {
         assert_eq!(share(None), Share::default());
         let lagging = Holdings { is_lagging: true, ..current.clone() };
         assert!(share(Some(&lagging)).elsewhere.is_empty());
-        let mixed = Share { own: [unheld].into(), may_trim: false, ..divided };
-        assert_eq!(share(Some(&earlier)), mixed);
     }
 }

@@ -82,7 +82,6 @@ pub(super) struct Roster {
     /// By the hash of the secret.
     pub(super) keys: BTreeMap<String, Key>,
     setup_link: Option<SetupLink>,
-    /// A console of 0.4.0 drops these when it changes the roster, which turns them off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) site: Option<SiteSettings>,
     /// The firm's [rents](crate::rents). The alerts service reads this field too.

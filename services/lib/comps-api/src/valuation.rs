@@ -47,7 +47,7 @@ pub struct Valuation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rent_abstained: Option<Abstained>,
     pub activity: Option<Activity>,
-    /// `None` only from a replica of an earlier release.
+    /// What a strategy needs. The console withholds it from a shared report.
     pub inputs: Option<Inputs>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offer: Option<Outcome>,
@@ -122,7 +122,7 @@ pub struct AfterRepair {
     pub discount: Option<f64>,
     pub score: Option<f64>,
     pub level: Option<Level>,
-    /// `None` only from a service of an earlier release.
+    /// The comparables from which the estimate was made.
     #[serde(flatten)]
     pub grid: Option<Grid>,
 }
@@ -212,7 +212,7 @@ pub struct GridRow {
     pub source: String,
     pub address: String,
     pub zip: Option<String>,
-    /// Whether the next three values are 0 because they are unknown. They are released as numbers.
+    /// Whether the next three values are 0 because they are unknown. The API never makes them null.
     #[serde(default)]
     pub zip_only: bool,
     pub latitude: f64,

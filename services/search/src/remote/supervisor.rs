@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use platbook_protocol::backup::RestoreState;
 use platbook_protocol::problem::Code;
-use platbook_runtime::{ClusterIdentity, is_unsupported};
+use platbook_runtime::ClusterIdentity;
 use rand::RngExt;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -255,11 +255,7 @@ impl<'a> Supervisor<'a> {
     /// Returns whether a replacement cluster may be indexed. While it awaits its restore, it looks
     /// like one whose listings were all deleted.
     async fn is_restored(&self) -> anyhow::Result<bool> {
-        match self.observer.client.admin().restore_status().await {
-            Ok(status) => Ok(status.state == RestoreState::Serving),
-            Err(error) if is_unsupported(&error) => Ok(true),
-            Err(error) => Err(error.into()),
-        }
+        Ok(self.observer.client.admin().restore_status().await?.state == RestoreState::Serving)
     }
 
     /// Binds a new index to the cluster, the field mapping and a new consumer group.
