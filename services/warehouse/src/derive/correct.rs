@@ -62,7 +62,7 @@ impl<'a> Corrector<'a> {
         &mut self,
         zips: &ZipRange,
         rows: Rows,
-        index: Option<Vec<RecordBatch>>,
+        index: Vec<RecordBatch>,
         period: &Period,
     ) -> Result<(Rows, Corrections), WarehouseError> {
         let since = period.since;

@@ -57,7 +57,7 @@ use platbook_server::Clock;
 
 use self::catalog::Catalog;
 use self::correct::Corrector;
-use self::round::{Round, Target};
+use self::round::Round;
 pub(crate) use self::tables::Role;
 pub use self::tables::STATE_TABLE;
 use self::tables::Tables;
@@ -311,11 +311,10 @@ async fn attempt(
     let mut changed = changed.unwrap_or_default();
     let since = previous.as_ref().filter(|_| increment.is_some()).map(Watermark::time);
     let period = Period { calendar, since, now: watermark.time() };
-    let has_index = since.is_none() || previous.as_ref().is_some_and(|previous| previous.has_index);
     let progress = |at: &Watermark| (at.version, at.complete_until);
     let is_current =
         changed.is_empty() && previous.as_ref().map(progress) == Some(progress(&watermark));
-    if since.is_some() && is_current && has_index && !period.has_new_day() {
+    if since.is_some() && is_current && !period.has_new_day() {
         return Ok(Outcome::Done(Derived::default()));
     }
     let files = increment.as_ref().map_or_else(|| all_inputs(changes), |new| new.files.clone());
@@ -323,26 +322,18 @@ async fn attempt(
     changed.extend(links.listings.iter());
     watermark.ledger = Some(LedgerPosition { version: ledger.version(), own: links.versions });
     let catalog = Catalog::load(&tables, limits, since.is_some())?;
-    let target = if has_index { Target::All } else { Target::Tables };
     let mut round = Round {
         changes,
         range,
-        target,
         catalog,
         corrector: Corrector::new(changes, range, ledger, changed),
         limits,
-        has_settled: previous.as_ref().is_some_and(Watermark::has_settled),
         is_reinterpreted,
         has_outdated_rows: false,
         rows: 0,
     };
-    if let Err(error) = round.run(increment, period.clone()).await {
+    if let Err(error) = round.run(increment, period).await {
         return failure(error, tables, mode).await;
-    }
-    if !has_index {
-        tracing::info!("building the index from all changes");
-        round.target = Target::Index;
-        round.apply_all(None, period).await?;
     }
     if round.is_abandoned() {
         round.catalog.clear_all().await?;
@@ -373,11 +364,9 @@ async fn news(
     next: &Watermark,
     range: SlotRange,
 ) -> Result<Option<(Increment, Keys)>, WarehouseError> {
+    let Some(LedgerPosition { version, own }) = &previous.ledger else { return Ok(None) };
     let increment = previous.increment(changes, next, range).await?;
-    // The round of an earlier release can be continued only if no row had a send time yet.
-    let increment = increment.filter(|new| previous.ledger.is_some() || new.has_new_columns);
-    let LedgerPosition { version, own } = previous.ledger.clone().unwrap_or_default();
-    Ok(increment.zip(ledger.changed_since(version, &own, range).await?))
+    Ok(increment.zip(ledger.changed_since(*version, own, range).await?))
 }
 
 async fn commit(

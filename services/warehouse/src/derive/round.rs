@@ -18,24 +18,13 @@ use crate::month::Month;
 use crate::scan::ZipRange;
 use crate::table::Table;
 
-/// What a round updates. A state without an index gets one in a separate pass.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
-    All,
-    Tables,
-    Index,
-}
-
 pub(super) struct Round<'a> {
     pub(super) changes: &'a Table,
     pub(super) range: SlotRange,
-    pub(super) target: Target,
     pub(super) catalog: Catalog,
     pub(super) corrector: Corrector<'a>,
     pub(super) limits: Limits,
-    /// Whether the previous round has [settled](settling) listings. Earlier releases did not.
-    pub(super) has_settled: bool,
-    /// Whether outdated rows are accepted. A writer of an earlier release may keep adding them.
+    /// Whether outdated rows are accepted. A member with other settings may keep adding them.
     pub(super) is_reinterpreted: bool,
     pub(super) has_outdated_rows: bool,
     pub(super) rows: usize,
@@ -46,24 +35,18 @@ impl Round<'_> {
         self.has_outdated_rows && !self.is_reinterpreted
     }
 
-    /// Returns whether every ZIP is visited and its ended listings settle. That is so in the first
-    /// round of a month, which has to copy every open interval anyway.
-    fn is_sweep(&self, period: &Period) -> bool {
-        !self.has_settled || period.since.map(Month::of) != Some(Month::of(period.now))
-    }
-
     pub(super) async fn run(
         &mut self,
         increment: Option<Increment>,
         period: Period,
     ) -> Result<(), WarehouseError> {
         let mut ranges = None;
-        if let Some(Increment { files, mut stale, .. }) = increment {
+        if let Some(Increment { files, mut stale }) = increment {
             if let Some(since) = period.since {
                 self.catalog.carry_settled(Month::of(since), Month::of(period.now)).await?;
             }
             stale.extend(self.apply(&files, None, &period).await?);
-            let swept = self.is_sweep(&period).then_some(Month::of(period.now));
+            let swept = is_sweep(&period).then_some(Month::of(period.now));
             self.catalog.merge_settled(swept).await?;
             if stale.is_empty() || self.is_abandoned() {
                 return Ok(());
@@ -85,16 +68,8 @@ impl Round<'_> {
                 self.catalog.clear_all().await?;
             }
         }
-        self.apply_all(ranges.as_deref(), period).await
-    }
-
-    pub(super) async fn apply_all(
-        &mut self,
-        ranges: Option<&[ZipRange]>,
-        period: Period,
-    ) -> Result<(), WarehouseError> {
         let files = all_inputs(self.changes);
-        self.apply(&files, ranges, &Period { since: None, ..period }).await?;
+        self.apply(&files, ranges.as_deref(), &Period { since: None, ..period }).await?;
         Ok(())
     }
 
@@ -111,7 +86,7 @@ impl Round<'_> {
         if self.is_abandoned() {
             return Ok(stale);
         }
-        if period.has_new_day() || (period.since.is_some() && self.is_sweep(period)) {
+        if period.has_new_day() || (period.since.is_some() && is_sweep(period)) {
             for zip in self.catalog.zips().await? {
                 census.rows.entry(zip).or_default();
             }
@@ -153,30 +128,28 @@ impl Round<'_> {
             open = self.catalog.read_open(Month::of(since), zips, &settling::COLUMNS).await?;
             known = Keys::of(rows.values().flatten());
         }
-        let is_sweep = self.is_sweep(period);
+        let is_sweep = is_sweep(period);
         let mut settling = Settling::new(&open, &rows, is_sweep, self.limits.settled_rows_min);
         let mut index = Vec::new();
         if !rows.is_empty() || is_sweep {
             index = self.catalog.gather(Role::Index, zips, &known).await?;
         }
-        if self.target == Target::All {
-            // A new listing needs no further search among the settled ones.
-            known = known.found_in(&index);
-        }
-        let mut stale = Vec::new();
-        if self.target != Target::Index {
-            let index = (self.target == Target::All).then(|| index.clone());
-            let (appended, corrections) =
-                self.corrector.prepare(zips, rows.clone(), index, period).await?;
-            let catalog = &mut self.catalog;
-            stale =
-                slice::apply(catalog, zips, appended, corrections, &known, &mut settling, period)
-                    .await?;
-            self.rows += count;
-        }
-        if self.target != Target::Tables {
-            slice::apply_index(&mut self.catalog, zips, index, rows, &settling, period).await?;
-        }
+        // A new listing needs no further search among the settled ones.
+        let known = known.found_in(&index);
+        let (appended, corrections) =
+            self.corrector.prepare(zips, rows.clone(), index.clone(), period).await?;
+        let catalog = &mut self.catalog;
+        let stale =
+            slice::apply(catalog, zips, appended, corrections, &known, &mut settling, period)
+                .await?;
+        self.rows += count;
+        slice::apply_index(catalog, zips, index, rows, &settling, period).await?;
         Ok(stale)
     }
+}
+
+/// Returns whether every ZIP is visited and its ended listings settle. That is so in the first
+/// round of a month, which has to copy every open interval anyway.
+fn is_sweep(period: &Period) -> bool {
+    period.since.map(Month::of) != Some(Month::of(period.now))
 }

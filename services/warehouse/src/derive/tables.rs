@@ -53,7 +53,7 @@ pub(crate) enum Role {
 }
 
 /// The stored name of each role, and the index of its public table. Two settled roles differ from
-/// their partners only in the names of their files, so that earlier releases still read them.
+/// their partners only in the names of their files.
 const ROLES: [(Role, &str, Option<usize>); 15] = [
     (Role::Listings, "listings", None),
     (Role::Cells, "cells", None),

@@ -21,8 +21,7 @@ use crate::stored::key;
 
 /// What is known about the listings of a slice before a round.
 pub(super) struct Known {
-    /// The index, unless an earlier release has derived the range without one.
-    pub(super) index: Option<Vec<RecordBatch>>,
+    pub(super) index: Vec<RecordBatch>,
     pub(super) records: HashMap<u128, Record>,
     /// The listings whose record has changed.
     pub(super) changed: Keys,
@@ -47,7 +46,7 @@ pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError
     let all = batches.iter().enumerate().flat_map(|(at, (month, rows))| facts(at, *month, rows));
     let mut all: Vec<Fact<'_>> = all.collect();
     all.sort_by_key(|fact| (fact.zip, fact.id, fact.order()));
-    let mut index = records(known.index.as_deref().unwrap_or_default()).peekable();
+    let mut index = records(&known.index).peekable();
     let mut triage = Triage {
         appended: Rows::new(),
         replayed: known.changed,
@@ -58,11 +57,9 @@ pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError
     for facts in all.chunk_by(|a, b| (a.zip, a.id) == (b.zip, b.id)) {
         let Fact { zip, id, month, .. } = facts[0];
         while index.next_if(|row| (row.0, row.1) < (zip, id)).is_some() {}
-        let entry = match index.next_if(|row| (row.0, row.1) == (zip, id)) {
-            Some((.., value)) => Some(Entry::decode(value)?),
-            None => known.index.is_none().then(Entry::default),
-        };
-        // Earlier releases did not record the time, but dated nothing after their last round.
+        let stored = index.next_if(|row| (row.0, row.1) == (zip, id));
+        let entry = stored.map(|(.., value)| Entry::decode(value)).transpose()?;
+        // An entry from before 0.4.0 lacks the time, but is not dated after the previous round.
         let last = entry.as_ref().and_then(|entry| entry.dated.or(known.since));
         let record = known.records.get(&key(zip, id));
         let is_appended = continues(facts, last, record)

@@ -19,13 +19,9 @@ use crate::{audit, ranges};
 ///
 /// The public table that a round commits to last has a copy, which tells what readers can see.
 pub(super) const WATERMARK: &str = "platbook.watermark";
-/// Increase this when an earlier release must not continue the state. It then rebuilds it.
+/// Increase this when the layout of the state or the definition of a derived column changes. A
+/// state with another value is rebuilt from `listing_changes`, and is read as it is until then.
 const DEFINITIONS: u32 = 4;
-/// The earliest value that is continued. Raise it to [`DEFINITIONS`] when the definition of a
-/// derived column changes, which causes a rebuild.
-const CONTINUED_MIN: u32 = 3;
-/// The first value with which ended listings have been [settled](super::settling).
-const SETTLED_MIN: u32 = 4;
 /// A previous round that is further ahead of the clock is taken to have had the wrong time.
 const AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// The number of commits that are read concurrently.
@@ -44,13 +40,13 @@ pub(crate) struct Watermark {
     time: u64,
     /// Whether the round used rows whose columns must be recomputed.
     pub(super) has_outdated_rows: bool,
-    /// Whether the range has an index, which earlier releases did not write.
+    /// Whether the range has an index, as every range of the current definitions does.
     #[serde(default)]
     pub(crate) has_index: bool,
     /// The [`audit::count`] at that version.
     #[serde(default)]
     commits: Option<i64>,
-    /// `None` if an earlier release, which dates every row by its arrival, has run the round.
+    /// `None` until the round has read the ledger, and in a state of earlier definitions.
     #[serde(default)]
     pub(super) ledger: Option<LedgerPosition>,
     /// The round reflects every message that reached the store before this time.
@@ -73,7 +69,6 @@ pub(super) struct Increment {
     pub(super) files: Vec<Input>,
     /// The ZIPs from which rows were removed.
     pub(super) stale: BTreeSet<String>,
-    pub(super) has_new_columns: bool,
 }
 
 impl Watermark {
@@ -128,10 +123,6 @@ impl Watermark {
         TimeMs(self.time)
     }
 
-    pub(super) fn has_settled(&self) -> bool {
-        self.definitions >= SETTLED_MIN
-    }
-
     /// Returns the domain's key and value.
     pub(super) fn domain(watermark: Option<&Watermark>, range: SlotRange) -> (String, String) {
         let value = serde_json::to_string(&watermark).expect("strings and numbers serialize");
@@ -146,7 +137,7 @@ impl Watermark {
         range: SlotRange,
     ) -> Result<Option<Increment>, WarehouseError> {
         let day = |time: TimeMs| Calendar::of(changes).map(|calendar| calendar.day(time));
-        let is_continued = (CONTINUED_MIN..=next.definitions).contains(&self.definitions)
+        let is_continued = self.definitions == next.definitions
             && (&self.time_zone, &self.table) == (&next.time_zone, &next.table)
             && self.version <= next.version
             && self.time <= next.time
@@ -163,8 +154,6 @@ impl Watermark {
         let mut count = self.commits;
         while let Some(actions) = commits.try_next().await? {
             let actions = actions.filter(|actions| audit::continues(&mut count, actions));
-            increment.has_new_columns |=
-                actions.iter().flatten().any(|action| matches!(action, Action::MetaData(_)));
             match actions.map_or(Effect::Unknown, |actions| Effect::of(actions, range)) {
                 Effect::Append(files) => increment.files.extend(files),
                 Effect::Delete { removed, added } => {

@@ -459,9 +459,9 @@ async fn a_waiting_report_extends_an_earlier_correction() {
 }
 
 #[tokio::test]
-async fn the_stored_origins_record_and_report_are_continued() {
+async fn the_stored_origins_record_and_report_are_applied() {
     let (_dir, warehouse) = open_sample("tests/stored/late-1.tar.gz").await;
-    assert_eq!(warehouse.derive().await.rows, 1);
+    warehouse.derive().await;
     warehouse.assert_equals_rebuild("sample").await;
     let rows = warehouse.select(changes::TABLE, "zip origin").await;
     assert_eq!(rows.iter().filter_map(|text| crate::origin::decode(&text[6..])).count(), 4);

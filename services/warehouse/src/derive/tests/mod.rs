@@ -435,10 +435,10 @@ async fn lost_files_and_a_restored_log_cause_a_rebuild() {
 }
 
 #[tokio::test]
-async fn the_stored_state_of_each_level_is_continued() {
-    continue_sample("tests/stored/derivation-1.tar.gz").await;
-    continue_sample("tests/stored/columns-3.tar.gz").await;
-    continue_sample("tests/stored/derivation-3.tar.gz").await;
+async fn the_stored_state_of_each_earlier_level_is_rebuilt() {
+    rebuild_sample("tests/stored/derivation-1.tar.gz").await;
+    rebuild_sample("tests/stored/columns-3.tar.gz").await;
+    rebuild_sample("tests/stored/derivation-3.tar.gz").await;
 }
 
 /// Unpacks a sample, and opens it two days after its last round.
@@ -456,7 +456,7 @@ async fn open_sample(path: &str) -> (tempfile::TempDir, Warehouse) {
     (dir, warehouse)
 }
 
-async fn continue_sample(path: &str) {
+async fn rebuild_sample(path: &str) {
     let (_dir, mut warehouse) = open_sample(path).await;
     let body = br#"{"StandardStatus":"Active","ListPrice":480000}"#;
     let cut = Row {
@@ -465,7 +465,7 @@ async fn continue_sample(path: &str) {
         ..row("sale", warehouse.now.0, Reason::Feed, None)
     };
     warehouse.append(&[cut]).await;
-    assert_eq!(warehouse.derive().await.rows, 1);
+    assert!(warehouse.derive().await.rows > 1, "{path} was continued");
     warehouse.assert_equals_rebuild("sample").await;
     index::assert_latest_rows(&warehouse).await;
 }

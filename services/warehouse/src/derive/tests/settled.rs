@@ -234,7 +234,7 @@ async fn the_runs_of_a_long_load_are_merged() {
 }
 
 #[tokio::test]
-async fn the_first_round_settles_every_zip_of_an_earlier_release() {
+async fn the_first_round_rebuilds_and_settles_a_state_of_earlier_definitions() {
     let mut warehouse = Warehouse::new("2024-01-20 12:00").await;
     warehouse.limits.settled_rows_min = usize::MAX;
     let sold = warehouse.now.0 - DAY_MS;
@@ -250,7 +250,7 @@ async fn the_first_round_settles_every_zip_of_an_earlier_release() {
 
     warehouse.limits = SMALL;
     warehouse.write(ZIPS, [offer(0, 900)]).await;
-    assert_eq!(warehouse.derive().await.rows, 1);
+    assert_eq!(warehouse.derive().await.rows, 42);
     assert_eq!(warehouse.settled().await, [40; 3]);
     warehouse.assert_equals_rebuild("converted").await;
     let state = warehouse.open(STATE_TABLE).await;
