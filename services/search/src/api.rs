@@ -121,7 +121,7 @@ impl App {
             let detail = format!("the index is being built: {listings} listings so far");
             ApiError::new(Code::NotReady, detail).with_retry_after_ms(1_000)
         };
-        self.serving.get(Role::Live).ok_or_else(building)
+        self.serving.searchable().ok_or_else(building)
     }
 
     /// Waits up to [`WAIT`] for an outdated index to be replaced.
@@ -213,7 +213,7 @@ async fn respond(app: &App, reader: &Reader, request: SearchRequest) -> Result<R
     reader.check(&request.filter.criteria.zips)?;
     // An outdated index may lack the tags of these filters, and would then match nothing.
     let needs_current = !request.background.is_empty();
-    if needs_current || app.index()?.progress().is_format_1() && !request.works_on_format_1() {
+    if needs_current {
         app.await_replacement().await?;
     }
     let (index, at) = app.index_at(request.min_at).await?;

@@ -163,19 +163,11 @@ impl Condition {
 
 impl From<&Filter> for Condition {
     fn from(filter: &Filter) -> Condition {
-        Condition::of_filter(filter, false)
-    }
-}
-
-impl Condition {
-    /// Converts a filter. An index of format 1 has no tags, so its types match only by name.
-    pub(crate) fn of_filter(filter: &Filter, is_format_1: bool) -> Condition {
         let Criteria { zips, cities, statuses, types, limits, areas } = &filter.criteria;
-        // An index of format 1 has the city as it was spelled.
-        let cities = cities.iter().flat_map(|city| [city_key(city), city.clone()]);
+        let cities = cities.iter().map(|city| city_key(city));
         let mut of_type = Condition::OneOf(TermField::Type, types.clone());
         let subtypes = filter.criteria.implied_subtypes();
-        if !subtypes.is_empty() && !is_format_1 {
+        if !subtypes.is_empty() {
             of_type = of_type.or(Tag::Subtype.any_of(subtypes));
         }
         let mut all = vec![

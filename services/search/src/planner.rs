@@ -54,7 +54,7 @@ impl<'a> Planner<'a> {
     pub(crate) async fn plan(&mut self, text: &str) -> Result<(Plan, Interpretation), EngineError> {
         let SearchRequest { ref filter, sort, after, limit, with_facets, .. } = *self.request;
         let interpretation = self.interpret(text).await?;
-        let filter = Condition::of_filter(filter, self.index.progress().is_format_1());
+        let filter = Condition::from(filter);
         let now_ms = self.index.progress().position().at;
         let background = background::conditions(&self.request.background, now_ms);
         let condition = background.fold(interpretation.condition().and(filter), Condition::and);
@@ -69,9 +69,8 @@ impl<'a> Planner<'a> {
 
     async fn interpret(&mut self, text: &str) -> Result<Interpretation, EngineError> {
         let SearchRequest { ref filter, is_prefix, is_interpreted, .. } = *self.request;
-        let is_format_1 = self.index.progress().is_format_1();
-        if is_format_1 || !is_interpreted || text.is_empty() {
-            return Ok(query::literal(text, is_prefix, is_format_1));
+        if !is_interpreted || text.is_empty() {
+            return Ok(query::literal(text, is_prefix));
         }
         let now_ms = self.index.progress().position().at;
         let options = Options {

@@ -2,7 +2,7 @@
 
 use platbook_api::ApiError;
 use platbook_criteria::background::Background;
-use platbook_criteria::{Filter, Measure, NumericField, bad, value};
+use platbook_criteria::{Filter, Measure, bad, value};
 use platbook_protocol::problem::Code;
 
 use crate::text::words;
@@ -84,15 +84,6 @@ impl SearchRequest {
             request.set(&name, &value)?;
         }
         Ok(request)
-    }
-
-    /// Returns whether an index of format 1 has the fields for the filters and the order.
-    pub(crate) fn works_on_format_1(&self) -> bool {
-        let is_sortable = match self.sort {
-            Some(Sort::By { number, .. }) => NumericField::ALL.map(Measure::from).contains(&number),
-            _ => true,
-        };
-        is_sortable && self.filter == Filter::from(self.filter.criteria.clone())
     }
 
     fn set(&mut self, name: &str, text: &str) -> Result<(), ApiError> {

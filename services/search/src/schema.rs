@@ -27,8 +27,7 @@ const TERM_LEVEL: u64 = 3;
 
 /// Identifies the rules by which documents are derived. An index with another value is rebuilt.
 ///
-/// Earlier releases store the mapping's own fingerprint, which is level 0. Each release therefore
-/// takes the other's index for one of another mapping, which it can serve and replace.
+/// An index of another level therefore looks like one of another mapping, and is replaced alike.
 pub(crate) fn fingerprint() -> u64 {
     platbook_listing::mapping().fingerprint().wrapping_add(TERM_LEVEL)
 }
@@ -123,8 +122,7 @@ impl Fields {
     pub(crate) const LAT: &str = "lat";
     pub(crate) const LON: &str = "lon";
 
-    /// The fields of format 1 come first and in their original order, so that the same handles can
-    /// read such an index while it is being replaced.
+    /// The order of the fields is stored. Those that format 2 has added come last.
     pub(crate) fn schema() -> (Schema, Fields) {
         let mut schema = Schema::builder();
         let analyzed = |record| {

@@ -81,12 +81,18 @@ impl Serving {
         let state = self.state();
         let reason = match &state.indexes {
             _ if state.is_unreadable => UNREADABLE,
+            [Some(live), _] if live.progress().is_format_1() => "the index is being rebuilt",
             [Some(_), _] if state.startup == Startup::Replaying => "the index is catching up",
             [Some(_), _] => return None,
             [None, Some(_)] => "the index is being built",
             [None, None] => "there is no index yet; check that an indexer runs, and see its log",
         };
         Some(reason.to_string())
+    }
+
+    /// Returns the live index, unless it has a format that is only replaced and never searched.
+    pub(crate) fn searchable(&self) -> Option<Index> {
+        self.get(Role::Live).filter(|live| !live.progress().is_format_1())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

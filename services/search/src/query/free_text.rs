@@ -59,18 +59,8 @@ fn completions(word: &str) -> Condition {
     ])
 }
 
-/// Matches text in an index of format 1, which has a single field of folded words.
-fn in_format_1(text: &str) -> Condition {
-    let joined = words::joined(text);
-    let exact = Phrase(Description, joined.split(' ').map(str::to_string).collect());
-    match typos(&joined) {
-        typos @ 1.. if !joined.contains(' ') => exact.or(Fuzzy(Description, joined, typos)),
-        _ => exact,
-    }
-}
-
 /// Requires every word and quoted phrase of a query, without interpreting any.
-pub(crate) fn literal(query: &str, is_prefix: bool, is_format_1: bool) -> Interpretation {
+pub(crate) fn literal(query: &str, is_prefix: bool) -> Interpretation {
     let mut terms = Vec::new();
     // The odd-numbered parts are inside quotes.
     for (position, part) in query.split('"').enumerate() {
@@ -79,7 +69,6 @@ pub(crate) fn literal(query: &str, is_prefix: bool, is_format_1: bool) -> Interp
             let start = text.as_ptr().addr() - query.as_ptr().addr();
             let span = start..start + text.len();
             let condition = match text {
-                _ if is_format_1 => in_format_1(text),
                 _ if is_phrase => anywhere(text),
                 _ if is_prefix && span.end == query.len() => similar(text).or(completions(text)),
                 _ => similar(text),

@@ -65,7 +65,7 @@ fn arbitrary_text_yields_ordered_terms_without_panicking() {
             names::push_address(&query, &mut words::joined(&query));
             let density = *[0.0, 0.2, 0.8].choose(&mut random).unwrap();
             let parsed = resolve(&query, options, || random.random_bool(density));
-            for Interpretation(terms) in [parsed, literal(&query, true, random.random())] {
+            for Interpretation(terms) in [parsed, literal(&query, true)] {
                 assert!(terms.windows(2).all(|pair| pair[0].span.end <= pair[1].span.start));
                 for term in &terms {
                     assert!(!query[term.span.clone()].is_empty() && term.group < terms.len());

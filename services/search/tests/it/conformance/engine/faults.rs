@@ -76,7 +76,7 @@ pub(super) async fn counter(service: &Service, name: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_index_serves_until_replaced_and_foreign_indexes_are_preserved() {
+async fn an_index_of_format_1_is_replaced_without_serving_and_foreign_indexes_are_preserved() {
     let site = Site::start().await;
     let engine = &site.engine;
     let mappings: Value = include_str!("../../../engine/mappings-2d7497f.json").parse().unwrap();
@@ -104,12 +104,15 @@ async fn a_released_index_serves_until_replaced_and_foreign_indexes_are_preserve
     }
     engine.script(|call| call.body.contains("mappings").then(|| (503, json!({}))));
     let service = site.spawn("");
-    service.ready().await;
-    assert_eq!(service.ids("q=%22two+pools%22&facets=true").await, (vec!["a".to_string()], 1));
-    assert_eq!(service.error("/v1/search?market=sale").await.0, 503);
+    expect_readiness(&service, 503).await;
+    let live = async || service.get("/v1/search/status").await["current"]["outdated"] == true;
+    eventually(true, live).await;
+    expect_readiness(&service, 503).await;
+    assert_eq!(service.error("/v1/search?q=%22two+pools%22").await.0, 503);
     site.expect_indexes("1-1 1-99 2-1 2-1-1 2024-01 2024-10 about archive").await;
     engine.script(|_| None);
     site.expect_indexes("1-99 2-1 2-1-1 2-2 2024-01 2024-10 about archive").await;
+    service.ready().await;
     expect_ids(&service, "ab").await;
     assert_eq!(counter(&service, "gaps").await, 0.0);
 
