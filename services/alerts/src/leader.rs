@@ -132,7 +132,8 @@ async fn prune(app: Arc<App>) -> Result<()> {
     }
 }
 
-/// Never finishes, because a replica of an earlier release may save another search.
+/// Never finishes, because 0.5.0 writes to the old index until the schema has had a leader, and its
+/// transaction can commit after the first pass.
 async fn upgrade_index(app: Arc<App>) -> Result<()> {
     loop {
         match app.database.upgrade_index().await {

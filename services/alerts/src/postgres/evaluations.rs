@@ -8,7 +8,7 @@ use tokio_postgres::Row;
 
 use super::{Postgres, Session, decode, histories, notifications, signed};
 use crate::database::replicas::CLAIM_SECONDS;
-use crate::database::transitions::{BATCH, CURSOR, DUE_MAX, Evaluation, Limits, Step};
+use crate::database::transitions::{DUE_MAX, Evaluation, Limits, Step};
 use crate::database::{Result, StateError};
 use crate::model::profile::Profile;
 use crate::model::slip;
@@ -114,13 +114,4 @@ pub(super) fn transition(row: &Row) -> Result<(String, Transition)> {
         transition.merge(other?);
     }
     Ok((row.get(0), transition))
-}
-
-/// Takes over the unfinished batch of an earlier release or of a migrated file.
-pub(super) async fn adopt_earlier(session: &mut Session) -> Result<()> {
-    let sql = "WITH
-        cursor AS (DELETE FROM metadata WHERE key = $2 RETURNING json),
-        batch AS (DELETE FROM metadata WHERE key = $3 RETURNING json)
-        INSERT INTO evaluations (id, cursor, json) SELECT $1, * FROM cursor, batch";
-    session.execute(sql, &[&rand::random::<i64>(), &CURSOR, &BATCH]).await.map(drop)
 }

@@ -1,19 +1,19 @@
 //! The index of active searches. See [`crate::model::index`].
 //!
-//! Earlier releases know only the table `buckets`, so it is used for as long as one of them may
-//! lead. Afterwards, the leader empties it while scans read it together with its successor.
+//! Formats before 4 kept the index in the table `buckets`. Scans read it together with its
+//! successors until the leader has [emptied it](super::upgrade).
 
 use std::collections::HashSet;
 
 use tokio_postgres::Row;
 
-use super::{Postgres, Session, digests, schedules, searches, signed, unsigned};
+use super::{Postgres, Session, digests, signed, unsigned};
 use crate::database::Result;
 use crate::model::index::{
     Bucket, BucketQuery, IndexEntry, PAGE_ENTRIES, Ranges, index_entries, is_matched_when_due,
 };
 use crate::model::rule::conditions;
-use crate::users::saved::{Frequency, SavedSearch};
+use crate::users::saved::SavedSearch;
 
 impl Postgres {
     pub(crate) async fn occupied(&self, buckets: Vec<Bucket>) -> Result<HashSet<Bucket>> {
@@ -55,45 +55,6 @@ impl Postgres {
         };
         Ok(rows.iter().map(entry).collect())
     }
-
-    /// Moves all searches out of `buckets`, a few per transaction.
-    pub(crate) async fn upgrade_index(&self) -> Result<()> {
-        let mut bucket: Bucket = 0;
-        let mut moved = 0_u64;
-        loop {
-            let mut session = self.begin_as_leader().await?;
-            let sql = "SELECT bucket, search FROM buckets
-                WHERE bucket = (SELECT min(bucket) FROM buckets WHERE bucket >= $1) LIMIT 100";
-            let rows = session.query(sql, &[&bucket]).await?;
-            let is_blocked = may_be_led_by_earlier(&mut session).await?;
-            let Some(first) = rows.first().filter(|_| !is_blocked) else {
-                if moved > 0 {
-                    tracing::info!(moved, "finished moving searches to the new index");
-                }
-                return session.commit().await;
-            };
-            bucket = first.get(0);
-            let ids: Vec<i64> = rows.iter().map(|row| row.get(1)).collect();
-            schedules::lock(&mut session, &ids).await?;
-            // Format 1 has left entries that no search accounts for.
-            let sql = "DELETE FROM buckets WHERE bucket = $1 AND search = ANY($2)";
-            session.execute(sql, &[&bucket, &ids]).await?;
-            for (id, saved) in searches::load(&mut session, &ids).await? {
-                remove(&mut session, id.cast_signed(), &saved).await?;
-                if saved.when == Frequency::Instant {
-                    // An earlier release may have changed it from a digest that has matches.
-                    digests::reschedule(&mut session, id.cast_signed(), &saved, self.now()).await?;
-                }
-                add(&mut session, id.cast_signed(), &saved, self.now()).await?;
-                moved += 1;
-            }
-            session.commit().await?;
-        }
-    }
-}
-
-async fn may_be_led_by_earlier(session: &mut Session) -> Result<bool> {
-    Ok(session.one("SELECT witness IS NULL FROM lease", &[]).await?.get(0))
 }
 
 /// Indexes a search whose schedule is locked. Returns whether it is active.
@@ -104,14 +65,12 @@ pub(super) async fn add(
     now: u64,
 ) -> Result<bool> {
     let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(false) };
-    if may_be_led_by_earlier(session).await? {
-        add_to_buckets(session, id, saved).await?;
-    } else if is_matched_when_due(saved, &buckets) {
+    if is_matched_when_due(saved, &buckets) {
         let sql = "INSERT INTO digest_index SELECT unnest($1::bigint[]), $2 ON CONFLICT DO NOTHING";
         session.execute(sql, &[&buckets, &id]).await?;
         digests::open(session, id, saved, now).await?;
     } else {
-        // An earlier release that edited the search has left its entries behind.
+        // A release before 0.2.0 that edited the search has left its entries behind.
         let sql = "INSERT INTO instant_index SELECT unnest($1::bigint[]), $2, $3, $4, $5, $6, $7
             ON CONFLICT (bucket, search) DO UPDATE
             SET (min_price, max_price, min_beds, max_beds, conditions) = ($3, $4, $5, $6, $7)";
@@ -121,19 +80,6 @@ pub(super) async fn add(
         session.execute(sql, &[&buckets, &id, &low, &high, &fewest, &most, &conditions]).await?;
     }
     Ok(true)
-}
-
-pub(super) async fn add_to_buckets(
-    session: &mut Session,
-    id: i64,
-    saved: &SavedSearch,
-) -> Result<()> {
-    let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(()) };
-    let sql = "INSERT INTO buckets SELECT unnest($1::bigint[]), $2, $3, $4, $5, $6
-        ON CONFLICT DO NOTHING";
-    let price = [price.0, price.1].map(i32::from);
-    let beds = [beds.0, beds.1].map(i16::from);
-    session.execute(sql, &[&buckets, &id, &price[0], &price[1], &beds[0], &beds[1]]).await.map(drop)
 }
 
 /// Removes the entries of a search, and ends its digest's period. Returns whether it was active.

@@ -132,23 +132,7 @@ impl Postgres {
             "database format {found} is newer than the supported format {FORMAT}; upgrade Platbook"
         );
         session.commit().await?;
-        if found < 2 {
-            self.upgrade_to_2().await?;
-        }
-        for (format, sql) in [(3, include_str!("entries.sql")), (4, include_str!("shared.sql"))] {
-            let mut session = self.begin().await?;
-            session.lock(lock_key("schema", "")).await?;
-            if session.metadata::<u32>("format").await? < Some(format) {
-                tracing::info!("upgrading the schema platbook_alerts to format {format}");
-                session.batch(sql).await?;
-            }
-            session.commit().await?;
-        }
-        for (format, sql) in [(5, include_str!("inboxes.sql")), (6, include_str!("format_6.sql"))] {
-            if found < format {
-                self.upgrade_in_steps(format, sql).await?;
-            }
-        }
+        self.upgrade_from(found).await?;
         Ok(self.advance_sequences().await?)
     }
 

@@ -5,7 +5,7 @@
 //! wrong or missing assignment therefore affects only the balance.
 //!
 //! A position keeps the era that its token names, so the store refuses it after its disks were
-//! rewound. Earlier releases cannot decode eras, so each row also has the plain token.
+//! rewound. A row has its token without the era in `token`, and with it in `marked`.
 
 use anyhow::anyhow;
 use platbook_client::{ShardId, Token};
@@ -56,7 +56,7 @@ fn split(token: &Token) -> Result<Parts> {
     Ok(parts)
 }
 
-/// Returns the token of a row, with its era unless an earlier release has moved it since.
+/// Returns the token of a row, with its era unless a release before 0.3.0 has moved it since.
 fn choose<'a>(plain: &'a str, marked: Option<&'a str>) -> &'a str {
     marked.filter(|marked| marked.split('.').next() == Some(plain)).unwrap_or(plain)
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use anyhow::anyhow;
 
 use super::{
-    Postgres, Session, evaluations, histories, notifications, positions, signed, unsigned,
+    Postgres, Session, evaluations, histories, notifications, positions, signed, unsigned, upgrade,
 };
 use crate::database::notifications::Match;
 use crate::database::profiles::{self, Baseline, Retention, Stored};
@@ -35,7 +35,7 @@ impl Postgres {
         self.stream_version.store(version, Ordering::SeqCst);
         session.execute("UPDATE stream SET version = $1", &[&version]).await?;
         positions::unite(&mut session).await?;
-        evaluations::adopt_earlier(&mut session).await?;
+        upgrade::adopt_batch(&mut session).await?;
         let position = session.metadata(POSITION).await?.unwrap_or_default();
         session.commit().await.map(|()| position)
     }

@@ -43,6 +43,11 @@ impl Site {
     }
 }
 
+/// Leaves the digests as a format before 4 has stored them.
+const TO_BUCKETS: &str = "DELETE FROM digests;
+    WITH moved AS (DELETE FROM digest_index RETURNING bucket, search)
+    INSERT INTO buckets SELECT bucket, search, 0, 65535, 0, 255 FROM moved";
+
 async fn save(alerts: &Alerts, user: &str, fields: Value) {
     // Half a day away, the digest is due only when the test says so.
     let hour = (platbook_chaos_tests::operator::now_ms() / 3_600_000 + 12) % 24;
@@ -114,12 +119,14 @@ async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
 async fn a_digest_of_an_earlier_format_keeps_its_matches_and_sends_one_email() {
     let site = Site::start().await;
     let mut alerts = site.alerts(&[]).await;
-    // This is the state while a replica of an earlier release leads.
-    site.postgres.execute("UPDATE lease SET witness = NULL").await;
-    save(&alerts, "ada", json!({})).await;
     site.put(&alerts, &[("elm", 2_000)]).await;
-    assert_eq!(site.postgres.number("SELECT count(*) FROM inboxes").await, 1);
+    save(&alerts, "ada", json!({})).await;
     alerts.process.terminate(crate::service::TIMEOUT).await.unwrap();
+    // Such a format has queued the match, and has scheduled the search for its digest.
+    let queued = r#"INSERT INTO notifications SELECT id, 'elm',
+            '{"kind":"new","price_before":null,"status_before":null,"at":1}' FROM searches;
+        UPDATE schedules SET pending = 1, due = (SELECT due FROM digests)"#;
+    site.postgres.execute(&format!("{queued}; {TO_BUCKETS}")).await;
     alerts.process.start_again().unwrap();
     site.postgres.reaches("SELECT count(*) FROM buckets", 0).await;
     let session = site.postgres.connect("alerts").await;
@@ -134,13 +141,12 @@ async fn a_digest_of_an_earlier_format_keeps_its_matches_and_sends_one_email() {
 async fn a_digest_that_an_earlier_release_has_just_sent_is_not_repeated_within_the_hour() {
     let site = Site::start().await;
     let alerts = site.alerts(&[]).await;
-    site.postgres.execute("UPDATE lease SET witness = NULL").await;
     let now = platbook_chaos_tests::operator::now_ms();
     // Whatever its minute, a digest in one of these two hours is due within 60 minutes.
     for ahead in 0..2 {
         save(&alerts, &format!("u{ahead}"), json!({"hour": (now / 3_600_000 + ahead) % 24})).await;
     }
-    let sent = format!("UPDATE schedules SET sent = '[{now}]'; UPDATE lease SET witness = term");
+    let sent = format!("UPDATE schedules SET sent = '[{now}]'; {TO_BUCKETS}");
     site.postgres.execute(&sent).await;
     site.postgres.reaches("SELECT count(*) FROM digests", 2).await;
     let early = format!("SELECT count(*) FROM digests WHERE due < {now} + 3600000");
@@ -152,16 +158,11 @@ async fn a_digest_that_becomes_instant_during_an_upgrade_sends_its_matches() {
     let site = Site::start().await;
     let alerts = site.alerts(&[]).await;
     save(&alerts, "moved", json!({})).await;
-    site.postgres.execute("UPDATE lease SET witness = NULL").await;
-    save(&alerts, "unmoved", json!({})).await;
     site.put(&alerts, &[("elm", 2_000)]).await;
-    save(&alerts, "unmoved", json!({"when": "instant"})).await;
-    alerts.expect_events("unmoved", "elm:new").await;
 
     // An earlier release edits a search without touching its digest.
     let edit = "UPDATE searches SET json = replace(json, 'daily', 'instant');
-        INSERT INTO buckets SELECT bucket, search, 0, 65535, 0, 255 FROM digest_index;
-        UPDATE lease SET witness = term";
+        INSERT INTO buckets SELECT bucket, search, 0, 65535, 0, 255 FROM digest_index";
     site.postgres.execute(edit).await;
     alerts.expect_events("moved", "elm:new").await;
 }
