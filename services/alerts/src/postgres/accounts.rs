@@ -1,12 +1,18 @@
-//! Accounts, favourites, sign-in links and their rate limits.
+//! What users have besides their searches: accounts, favourites, sign-in links and their rate
+//! limits, entries such as notes, the listings of the homes that they have worked on, and the
+//! roster.
 
 use tokio_postgres::Row;
 
-use super::{Postgres, Session, decode, searches, suppressions, text, truncate, unsigned};
+use super::{Postgres, Session, decode, outbox, searches, signed, text, truncate, unsigned};
 use crate::database::Result;
 use crate::database::accounts::{
     Account, FAVOURITES_MAX, Favourite, SignInLink, random_secret, token_hash,
 };
+use crate::database::homes::{PAGE_ROWS, SWEEP, WorkPage};
+use crate::model::home::{HomeKey, HomeListing, PER_KEY_MAX};
+use crate::users::entry::{ENTRIES_MAX, Entry, EntryKind};
+use crate::users::roster::{HOLDER, ID, version};
 use crate::users::throttle;
 
 impl Postgres {
@@ -119,6 +125,114 @@ impl Postgres {
     pub(crate) async fn has_users(&self) -> Result<bool> {
         has_users(&mut self.session().await?).await
     }
+
+    pub(crate) async fn entries(&self, user: String, kind: EntryKind) -> Result<Vec<Entry>> {
+        let sql = "SELECT json FROM entries WHERE user_id = $1 AND kind = $2 ORDER BY id";
+        let rows = self.session().await?.query(sql, &[&text(&user), &kind.name()]).await?;
+        rows.iter().map(|row| decode(row, 0)).collect()
+    }
+
+    pub(crate) async fn save_entry(&self, user: String, entry: Entry) -> Result<bool> {
+        let mut session = self.begin_for(&user).await?;
+        let (kind, id) = (entry.kind.name(), &entry.id);
+        let sql = "SELECT count(*) FROM entries WHERE user_id = $1 AND kind = $2 AND id <> $3";
+        let fits = unsigned(&session.one(sql, &[&user, &kind, id]).await?, 0) < ENTRIES_MAX as u64;
+        if fits {
+            let sql = "INSERT INTO entries VALUES ($1, $2, $3, $4)
+                ON CONFLICT (user_id, kind, id) DO UPDATE SET json = excluded.json";
+            session.execute(sql, &[&user, &kind, id, &serde_json::to_string(&entry)?]).await?;
+        }
+        session.commit().await.map(|()| fits)
+    }
+
+    pub(crate) async fn remove_entry(
+        &self,
+        user: String,
+        kind: EntryKind,
+        id: String,
+    ) -> Result<()> {
+        let mut session = self.begin().await?;
+        let sql = "DELETE FROM entries WHERE user_id = $1 AND kind = $2 AND id = $3";
+        session.execute(sql, &[&text(&user), &kind.name(), &text(&id)]).await?;
+        session.commit().await
+    }
+
+    pub(crate) async fn home_listings(
+        &self,
+        ids: Vec<String>,
+        keys: Vec<HomeKey>,
+    ) -> Result<Vec<HomeListing>> {
+        let sql = format!(
+            "SELECT json FROM home_listings WHERE listing = ANY($1)
+            UNION ALL SELECT json FROM unnest($2::bigint[]) key, LATERAL (
+                SELECT json FROM home_listings WHERE parcel = key
+                UNION ALL SELECT json FROM home_listings WHERE address = key LIMIT {PER_KEY_MAX}
+            ) found"
+        );
+        let rows = self.session().await?.query(&sql, &[&ids, &keys]).await?;
+        rows.iter().map(|row| decode(row, 0)).collect()
+    }
+
+    pub(crate) async fn store_home_listings(&self, listings: Vec<HomeListing>) -> Result<()> {
+        let sql = "INSERT INTO home_listings AS stored
+            SELECT * FROM unnest($1::text[], $2::bigint[], $3::bigint[], $4::bigint[], $5::text[])
+            ON CONFLICT (listing) DO UPDATE SET revision = excluded.revision,
+                parcel = excluded.parcel, address = excluded.address, json = excluded.json
+            WHERE stored.revision <= excluded.revision";
+        let ids: Vec<&String> = listings.iter().map(|it| &it.id).collect();
+        let revisions = signed(listings.iter().map(|it| it.revision));
+        let [parcels, addresses] =
+            [0, 1].map(|at| listings.iter().map(|it| it.keys()[at]).collect::<Vec<_>>());
+        let values =
+            listings.iter().map(serde_json::to_string).collect::<serde_json::Result<Vec<_>>>()?;
+        let mut session = self.session().await?;
+        session.execute(sql, &[&ids, &revisions, &parcels, &addresses, &values]).await.map(drop)
+    }
+
+    pub(crate) async fn work_page(&self, after: String) -> Result<WorkPage> {
+        let mut session = self.session().await?;
+        let end = format!("WHERE user_id > $1 ORDER BY user_id OFFSET {PAGE_ROWS} LIMIT 1");
+        let sql = format!(
+            "SELECT least((SELECT user_id FROM entries {end}),
+                    (SELECT user_id FROM favourites {end})),
+                greatest((SELECT max(user_id) FROM entries), (SELECT max(user_id) FROM favourites))"
+        );
+        let row = session.one(&sql, &[&after]).await?;
+        let last_user: Option<String> = row.get(0);
+        let through = last_user.as_deref().or(row.get(1));
+        let sql = "SELECT id FROM entries WHERE user_id > $1 AND user_id <= $2 AND kind = ANY($3)
+            UNION ALL SELECT listing FROM favourites WHERE user_id > $1 AND user_id <= $2";
+        let kinds = EntryKind::ABOUT_HOMES.map(EntryKind::name);
+        let rows = session.query(sql, &[&after, &through, &&kinds[..]]).await?;
+        Ok(WorkPage { listings: rows.iter().map(|row| row.get(0)).collect(), last_user })
+    }
+
+    pub(crate) async fn record_sweep(&self, json: String) -> Result<()> {
+        self.session().await?.set_metadata(SWEEP, Some(&json)).await
+    }
+
+    pub(crate) async fn replace_roster(&self, replaces: String, new: Entry) -> Result<bool> {
+        let mut session = self.begin_for(HOLDER).await?;
+        let kind = new.kind.name();
+        let sql = "SELECT json FROM entries WHERE user_id = $1 AND kind = $2 AND id = $3";
+        let row = session.optional(sql, &[&HOLDER, &kind, &ID]).await?;
+        let old: Option<Entry> = row.map(|row| decode(&row, 0)).transpose()?;
+        let is_current = version(old.as_ref().map_or("", |old| &old.text)) == replaces;
+        if is_current {
+            let sql = "INSERT INTO entries VALUES ($1, $2, $3, $4)
+                ON CONFLICT (user_id, kind, id) DO UPDATE SET json = excluded.json";
+            session.execute(sql, &[&HOLDER, &kind, &ID, &serde_json::to_string(&new)?]).await?;
+        }
+        session.commit().await.map(|()| is_current)
+    }
+
+    pub(crate) async fn accounts(&self, email: Option<String>, max: usize) -> Result<Vec<Account>> {
+        let sql = r#"SELECT user_id, email, generation, created FROM accounts
+            WHERE $1::text IS NULL OR lower(email COLLATE "C") = $1 ORDER BY user_id LIMIT $2"#;
+        let email = email.map(|email| text(&email).to_ascii_lowercase());
+        let rows = self.session().await?.query(sql, &[&email, &(max as i64)]).await?;
+        Ok(rows.iter().map(account).collect())
+    }
 }
 
 pub(super) async fn has_users(session: &mut Session) -> Result<bool> {
@@ -157,7 +271,7 @@ pub(super) async fn delete(session: &mut Session, user: &str) -> Result<()> {
         DELETE FROM accounts WHERE user_id = $1 RETURNING email";
     let row = session.optional(sql, &[&user]).await?;
     match row.and_then(|row| row.get::<_, Option<String>>(0)) {
-        Some(email) => suppressions::lift(session, &email).await,
+        Some(email) => outbox::lift_suppression(session, &email).await,
         None => Ok(()),
     }
 }

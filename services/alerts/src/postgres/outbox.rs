@@ -1,17 +1,23 @@
-//! The queue of emails.
+//! The queue of emails, what each recipient has already heard of, and the suppression list. As in
+//! the embedded file, lookups in that list try both spellings of an address.
 //!
 //! A replica commits a claim before it sends an email, and renews the claim until it has recorded
 //! the outcome. If the claim expires, any replica sends the email again with the same `Message-ID`.
 //!
-//! An earlier release would send a draft as it is. To such a replica, every email that this release
-//! has queued or claimed therefore appears claimed for ever, and `held_until` has the real claim.
+//! Since format 5, `held_until` has the claim and `claimed_until` is infinite. A row of an earlier
+//! format has only `claimed_until`.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use super::{Postgres, Session, decode, lock_key, receipts, signed, suppressions, unsigned};
+use super::log::{PERIOD_DAYS, SLOTS, TODAY};
+use super::receipts::homes;
+use super::{Postgres, Session, decode, lock_key, log, receipts, signed, text, unsigned};
 use crate::database::Result;
 use crate::database::notifications::Rendered;
-use crate::database::outbox::{Claims, Email, Exchange, Finished, Origin, Outcome, YIELD_MS};
+use crate::database::outbox::{
+    Claims, Email, Exchange, Finished, LOG_DAYS, Origin, Outcome, YIELD_MS,
+};
+use crate::database::recipients::{LOGGED_MAX, MailQuery, QUEUED_MAX, UserMail};
 use crate::database::replicas::CLAIM_SECONDS;
 use crate::database::suppressions::Suppression;
 use crate::model::schedule;
@@ -25,6 +31,8 @@ const IS_ALERT: &str = r#"strpos(json, '"listings":[]') = 0"#;
 const COUNTED_MAX: i64 = 100_000;
 /// The maximum number of rows that one statement prunes.
 const PRUNED_MAX: u64 = 5_000;
+
+const DAY_MS: u64 = 86_400_000;
 
 impl Postgres {
     pub(crate) async fn queue_email(&self, email: Email, now: u64) -> Result<()> {
@@ -167,6 +175,58 @@ impl Postgres {
         }
         Ok(())
     }
+
+    pub(crate) async fn user_mail(&self, query: MailQuery) -> Result<HashMap<String, UserMail>> {
+        let (users, times): (Vec<String>, Vec<u64>) = query.0.into_iter().unzip();
+        let hashes: Vec<Vec<u8>> = users.iter().map(|user| log::user_hash(user)).collect();
+        let age = |since: &u64| self.now().saturating_sub(*since).div_ceil(DAY_MS);
+        let days = signed(times.iter().map(|since| age(since).min(LOG_DAYS.into())));
+        let times = signed(times);
+        let mut session = self.session().await?;
+        let mut found: HashMap<String, UserMail> = HashMap::new();
+        for row in session.query(&statement(), &[&users, &hashes, &times, &days]).await? {
+            let mail = found.entry(row.get(0)).or_default();
+            let time = unsigned(&row, 3);
+            match row.get(1) {
+                "queued" => {
+                    // Cancelling and retrying change only the columns.
+                    let email = Email { search: row.get(4), next: time, ..decode(&row, 5)? };
+                    mail.queued.push((unsigned(&row, 2), email));
+                }
+                "packed" => mail.logged.push(log::unpack(row.get(6), time)?),
+                "logged" => mail.logged.push(decode(&row, 5)?),
+                "homes" => mail.homes.push((decode(&row, 5)?, homes(row.get(6), row.get(4))?)),
+                _ => mail.searches.push(decode(&row, 5)?),
+            }
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn suppress(&self, entries: Vec<Suppression>) -> Result<()> {
+        let mut session = self.begin().await?;
+        suppress(&mut session, &entries).await?;
+        session.commit().await
+    }
+
+    pub(crate) async fn suppressions(&self, after: String, max: usize) -> Result<Vec<Suppression>> {
+        let sql = "SELECT address, reason FROM suppressions WHERE address > $1
+            ORDER BY address LIMIT $2";
+        let rows = self.session().await?.query(sql, &[&text(&after), &(max as i64)]).await?;
+        Ok(rows.iter().map(|row| Suppression { address: row.get(0), reason: row.get(1) }).collect())
+    }
+
+    pub(crate) async fn lift(&self, address: String) -> Result<()> {
+        let mut session = self.begin().await?;
+        lift_suppression(&mut session, &text(&address)).await?;
+        session.commit().await
+    }
+
+    pub(crate) async fn lift_by_reason(&self, reason: String) -> Result<u64> {
+        let mut session = self.begin().await?;
+        let sql = "DELETE FROM suppressions WHERE strpos(reason, $1) > 0";
+        let lifted = session.execute(sql, &[&text(&reason)]).await?;
+        session.commit().await.map(|()| lifted)
+    }
 }
 
 /// Queues emails with their due times. This must be the last step of its transaction.
@@ -248,5 +308,77 @@ async fn log(session: &mut Session, finished: &[Finished], now: u64) -> Result<H
         }
     }
     super::log::add(session, &entries, now).await?;
-    suppressions::add(session, &unknown).await.map(|()| removed)
+    suppress(session, &unknown).await.map(|()| removed)
+}
+
+/// Returns one statement, because its parts must share a snapshot.
+///
+/// A scan of the log starts after the last entry that precedes `since`. Emails with lower IDs were
+/// queued before that one was sent, so their events are older. The subqueries around the arrays
+/// hide their length, so that the server keeps one plan instead of planning all partitions again.
+fn statement() -> String {
+    let logged = |table: &str, key: &str| {
+        format!(
+            "FROM {table} WHERE {key} AND id > coalesce((
+                SELECT id FROM {table} WHERE {key} AND at < since ORDER BY id DESC LIMIT 1
+            ), 0) ORDER BY id DESC LIMIT {LOGGED_MAX}"
+        )
+    };
+    let in_slot = format!("user_hash = hash AND slot = (period % {SLOTS})::smallint");
+    let entries = logged("log_entries", &in_slot);
+    let deliveries = logged("deliveries", "user_id = wanted");
+    format!(
+        "SELECT wanted, found.* FROM unnest(
+            (SELECT $1::text[]), (SELECT $2::bytea[]), (SELECT $3::bigint[]), (SELECT $4::bigint[])
+        ) users (wanted, hash, since, days), LATERAL (
+            (SELECT 'queued', id, due, search_name, json, NULL::bytea FROM outbox
+                WHERE user_id = wanted
+                    AND EXISTS (SELECT FROM outbox WHERE user_id = wanted OFFSET 1)
+                ORDER BY id + 0 LIMIT {QUEUED_MAX})
+            UNION ALL (SELECT 'packed', id, at, '', '', packed FROM generate_series(
+                    {TODAY} / {PERIOD_DAYS}, ({TODAY} - days) / {PERIOD_DAYS}, -1
+                ) period, LATERAL (SELECT id, at, packed {entries}) recent LIMIT {LOGGED_MAX})
+            UNION ALL (SELECT 'logged', id, at, '', json, NULL {deliveries})
+            UNION ALL (SELECT 'search', id, 0, '', json, NULL FROM searches
+                WHERE user_id = wanted AND strpos(json, '\"opportunity\"') > 0)
+            UNION ALL (SELECT 'homes', id, 0, homes, json, shown FROM searches, LATERAL (
+                    SELECT homes, shown FROM schedules
+                    WHERE search = id AND (shown IS NOT NULL OR homes <> '[]') LIMIT 1
+                ) remembered WHERE user_id = wanted)
+        ) found"
+    )
+}
+
+pub(super) async fn suppress(session: &mut Session, entries: &[Suppression]) -> Result<()> {
+    if entries.is_empty() {
+        return Ok(());
+    }
+    // One statement cannot update a row twice.
+    let unique: BTreeMap<String, String> =
+        entries.iter().map(|one| (text(&canonical(&one.address)), text(&one.reason))).collect();
+    let (addresses, reasons): (Vec<_>, Vec<_>) = unique.into_iter().unzip();
+    let sql = "INSERT INTO suppressions SELECT * FROM unnest($1::text[], $2::text[])
+        ON CONFLICT (address) DO UPDATE SET reason = excluded.reason";
+    session.execute(sql, &[&addresses, &reasons]).await.map(drop)
+}
+
+pub(super) async fn lift_suppression(session: &mut Session, address: &str) -> Result<()> {
+    let sql = "DELETE FROM suppressions WHERE address IN ($1, $2)";
+    session.execute(sql, &[&address, &canonical(address)]).await.map(drop)
+}
+
+/// Returns the reason for each address that is suppressed, in the order of `addresses`.
+pub(super) async fn suppression_reasons(
+    session: &mut Session,
+    addresses: &[&str],
+) -> Result<Vec<Option<String>>> {
+    let keys: Vec<String> =
+        addresses.iter().flat_map(|address| [address.to_string(), canonical(address)]).collect();
+    let sql = "SELECT address, reason FROM suppressions WHERE address = ANY($1)";
+    let rows = session.query(sql, &[&keys]).await?;
+    let found: HashMap<&str, &str> = rows.iter().map(|row| (row.get(0), row.get(1))).collect();
+    let reason = |spellings: &[String]| {
+        spellings.iter().find_map(|key| found.get(key.as_str())).map(|reason| reason.to_string())
+    };
+    Ok(keys.chunks(2).map(reason).collect())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Session, decode, notifications, reported, signed, unsigned};
+use super::{Session, decode, notifications, schedules, signed, unsigned};
 use crate::comps::RETRY_DELAY_MS;
 use crate::database::Result;
 use crate::database::outbox::{Finished, Receipt};
@@ -70,7 +70,7 @@ pub(super) async fn apply(
     let instant = signed(receipts.iter().filter(|it| it.is_instant).map(|it| it.search));
     let time = now.cast_signed();
     session.execute(sql, &[&columns.0, &columns.1, &columns.2, &instant, &time]).await?;
-    reported::add(session, &receipts, now).await?;
+    schedules::add_reported(session, &receipts, now).await?;
     let deferred = receipts.iter().flat_map(|it| it.deferred_matches()).collect();
     notifications::add(session, deferred, now + RETRY_DELAY_MS).await
 }

@@ -1,4 +1,5 @@
-//! Claims due searches, and stores their emails.
+//! Claims due searches, and stores their emails and the prices at which they reported
+//! opportunities.
 //!
 //! A claim only avoids wasted work. The `round` of a search's schedule decides which replica's
 //! email is stored, so a listing never appears in two emails for the same event.
@@ -9,13 +10,16 @@ use tokio_postgres::Row;
 
 use super::inbox::Inbox;
 use super::{
-    Postgres, Session, decode, digests, notifications, outbox, searches, signed, suppressions,
-    unsigned,
+    Postgres, Session, decode, digests, notifications, outbox, searches, signed, unsigned,
 };
 use crate::database::Result;
-use crate::database::notifications::{Current, DueSearch, Rendered, Schedule, Settled};
+use crate::database::notifications::{
+    Current, DueSearch, REPORTED_MAX, Rendered, Schedule, Settled,
+};
+use crate::database::outbox::Receipt;
 use crate::database::replicas::CLAIM_SECONDS;
-use crate::model::schedule::{self, Timing};
+use crate::model::schedule;
+use crate::model::schedule::Timing;
 use crate::users::saved::SavedSearch;
 
 /// A batch of due searches ends once its inboxes have this size: about 10,000 notifications.
@@ -86,6 +90,15 @@ impl Postgres {
         let emails = settled.into_iter().filter_map(|one| one.outgoing);
         outbox::add(&mut session, emails.map(|it| (it.email, it.due)).collect()).await?;
         session.commit().await
+    }
+
+    pub(crate) async fn reported(&self, pairs: Vec<(u64, String)>) -> Result<Vec<Option<u64>>> {
+        let sql = "SELECT (SELECT price FROM reported WHERE search = s AND listing = l)
+            FROM unnest($1::bigint[], $2::text[]) WITH ORDINALITY pair (s, l, n) ORDER BY n";
+        let searches = signed(pairs.iter().map(|(search, _)| *search));
+        let listings: Vec<&String> = pairs.iter().map(|(_, listing)| listing).collect();
+        let rows = self.session().await?.query(sql, &[&searches, &listings]).await?;
+        Ok(rows.iter().map(|row| row.get::<_, Option<i64>>(0).map(i64::cast_unsigned)).collect())
     }
 }
 
@@ -182,7 +195,7 @@ async fn load_if(
     let ids = signed(found.iter().map(|(search, _)| *search));
     let mut inboxes = notifications::read(session, &ids).await?;
     let addresses: Vec<&str> = found.iter().map(|(_, saved)| saved.email.as_str()).collect();
-    let reasons = suppressions::reasons(session, &addresses).await?;
+    let reasons = outbox::suppression_reasons(session, &addresses).await?;
     let mut loaded = BTreeMap::new();
     for ((search, saved), reason) in found.into_iter().zip(reasons) {
         let row = schedules[&search];
@@ -228,4 +241,34 @@ async fn store(session: &mut Session, settled: &[Settled]) -> Result<()> {
     let rounds: Vec<i64> = settled.iter().map(|one| one.schedule.round).collect();
     let overflows = signed(settled.iter().map(|one| one.schedule.overflow));
     session.execute(sql, &[&searches, &rounds, &overflows]).await.map(drop)
+}
+
+/// Remembers the opportunities of emails, and forgets the oldest beyond [`REPORTED_MAX`].
+pub(super) async fn add_reported(
+    session: &mut Session,
+    receipts: &[&Receipt],
+    now: u64,
+) -> Result<()> {
+    // One statement cannot update a row twice.
+    let mut unique = BTreeMap::new();
+    for Receipt { search, opportunities, .. } in receipts {
+        unique.extend(opportunities.iter().map(|(id, price)| ((search.cast_signed(), id), *price)));
+    }
+    let (mut searches, listings): (Vec<i64>, Vec<&String>) = unique.keys().copied().unzip();
+    let prices = signed(unique.into_values());
+    if searches.is_empty() {
+        return Ok(());
+    }
+    let sql = "INSERT INTO reported (at, search, listing, price)
+        SELECT $1, * FROM unnest($2::bigint[], $3::text[], $4::bigint[])
+        ON CONFLICT (search, listing) DO UPDATE SET price = excluded.price, at = excluded.at";
+    session.execute(sql, &[&now.cast_signed(), &searches, &listings, &prices]).await?;
+    searches.dedup();
+    let sql = "DELETE FROM reported WHERE ctid = ANY(ARRAY(
+        SELECT oldest.place FROM unnest($1::bigint[]) id, LATERAL (
+            SELECT ctid AS place FROM reported WHERE search = id
+            ORDER BY at DESC NULLS LAST OFFSET $2
+        ) oldest
+    ))";
+    session.execute(sql, &[&searches, &(REPORTED_MAX as i64)]).await.map(drop)
 }

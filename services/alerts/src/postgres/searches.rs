@@ -1,8 +1,8 @@
 //! Saved searches.
 
 use super::{
-    Postgres, Session, accounts, decode, digests, index, lock_key, log, outbox, signed,
-    suppressions, text, unsigned,
+    Postgres, Session, accounts, decode, digests, index, lock_key, log, outbox, signed, text,
+    unsigned,
 };
 use crate::database::Result;
 use crate::database::notifications::Schedule;
@@ -36,7 +36,7 @@ impl Postgres {
             follow_favourites(&mut session, &saved.user, self.now()).await?;
         }
         // Saving a search asserts that its address is valid.
-        suppressions::lift(&mut session, &saved.email).await?;
+        outbox::lift_suppression(&mut session, &saved.email).await?;
         session.commit().await.map(|()| SaveOutcome::Stored(Box::new(saved)))
     }
 
@@ -52,7 +52,7 @@ impl Postgres {
         let searches: Vec<SavedSearch> =
             rows.iter().map(|row| decode(row, 0)).collect::<Result<_>>()?;
         let addresses: Vec<&str> = searches.iter().map(|saved| saved.email.as_str()).collect();
-        let reasons = suppressions::reasons(&mut session, &addresses).await?;
+        let reasons = outbox::suppression_reasons(&mut session, &addresses).await?;
         let mut found = Vec::new();
         for ((saved, suppression), row) in searches.into_iter().zip(reasons).zip(&rows) {
             let due = row.get::<_, Option<i64>>(2).map(i64::cast_unsigned);
@@ -100,7 +100,7 @@ impl Postgres {
             log::erase(&mut session, &user).await?;
             accounts::delete(&mut session, &user).await?;
             for (_, saved) in &found {
-                suppressions::lift(&mut session, &saved.email).await?;
+                outbox::lift_suppression(&mut session, &saved.email).await?;
             }
         }
         session.commit().await.map(|()| found.len())

@@ -10,10 +10,10 @@ use anyhow::Result;
 use platbook_runtime::verify::Version;
 use platbook_valuation::BlockId;
 
+use super::blocks::Place;
 use super::catalog::{Catalog, Standing};
 use super::edit::Edit;
 use super::keys::{self, Entry, UNPLACED};
-use super::places::Place;
 use super::{Database, Position};
 use crate::row::{Row, Update, key, write_hash};
 

@@ -14,8 +14,8 @@ use bincode::{Decode, Encode};
 use platbook_protocol::{Zip, codec};
 use platbook_valuation::{BlockId, MarketId};
 
+use super::blocks::Place;
 use super::keys;
-use super::places::Place;
 use super::tables::Tables;
 
 /// What this replica has of a block. The encoding is stored.

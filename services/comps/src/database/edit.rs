@@ -6,9 +6,9 @@ use std::sync::PoisonError;
 use anyhow::Result;
 use platbook_valuation::BlockId;
 
+use super::blocks::Place;
 use super::catalog::{BlockState, Catalog, Standing};
 use super::keys::{self, Entry, UNPLACED};
-use super::places::Place;
 use super::tables::Batch;
 use super::{Database, FORMAT, Position};
 use crate::row::{Key, Row, block_of};

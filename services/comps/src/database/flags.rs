@@ -1,10 +1,12 @@
-//! The stored flags, which let a replica answer before it has fitted any market.
+//! The stored flags, which let a replica answer before it has fitted any market, and the stored
+//! fits, with which it gives the same valuations after a restart.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::Result;
 use platbook_protocol::codec;
+use platbook_valuation::MarketId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,17 +14,11 @@ use super::tables::Batch;
 use super::{Database, keys};
 use crate::board::Opportunity;
 use crate::flag::Flags;
-use crate::row::Key;
+use crate::row::{Key, Tenure};
 
 /// When a flag appeared, in Unix milliseconds, and the asking price with its assessment. A flag
 /// from format 3 has only its time.
 pub(super) type Record = (u64, Option<(u64, Flags)>);
-
-/// Returns a record, and the mark of suspect words that follows it since format 6.
-fn decode(bytes: &[u8]) -> Result<(Record, bool)> {
-    let earlier = |_| codec::decode_borrowed(bytes).map(|record| (record, false));
-    Ok(codec::decode_borrowed(bytes).or_else(earlier)?)
-}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct StoredFlag {
@@ -83,4 +79,20 @@ impl Database {
         batch.put(keys::LEDGER, &serde_json::to_vec(ledger)?);
         self.with(|tables| tables.write(batch))
     }
+
+    pub(crate) fn fit(&self, tenure: Tenure, market: MarketId) -> Result<Option<Vec<u8>>> {
+        self.with(|tables| tables.get(&keys::fit(tenure, market), |record| Ok(record.to_vec())))
+    }
+
+    pub(crate) fn save_fit(&self, tenure: Tenure, market: MarketId, record: &[u8]) -> Result<()> {
+        let mut batch = Batch::default();
+        batch.put(&keys::fit(tenure, market), record);
+        self.with(|tables| tables.write(batch))
+    }
+}
+
+/// Returns a record, and the mark of suspect words that follows it since format 6.
+fn decode(bytes: &[u8]) -> Result<(Record, bool)> {
+    let earlier = |_| codec::decode_borrowed(bytes).map(|record| (record, false));
+    Ok(codec::decode_borrowed(bytes).or_else(earlier)?)
 }

@@ -6,7 +6,7 @@ use platbook_protocol::{Revision, codec};
 use platbook_runtime::verify::Version;
 use platbook_valuation::{BlockId, MarketId};
 
-use super::places::Place;
+use super::blocks::Place;
 use crate::row::{Key, Tenure};
 
 /// The [`Position`](super::Position), as JSON.

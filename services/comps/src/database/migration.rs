@@ -12,10 +12,10 @@ use platbook_protocol::codec;
 use platbook_server::durable;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
+use super::blocks::Place;
 use super::edit::Edit;
 use super::flags::Record;
 use super::keys::{self, Entry, UNPLACED};
-use super::places::Place;
 use super::{Database, FORMAT, Position, decode};
 use crate::row::{Key, block_of};
 

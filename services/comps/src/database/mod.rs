@@ -9,11 +9,9 @@ mod apply;
 mod blocks;
 mod catalog;
 mod edit;
-mod fits;
 mod flags;
 mod keys;
 mod migration;
-mod places;
 mod tables;
 
 use std::collections::BTreeMap;
@@ -28,12 +26,12 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::apply::{Origin, Replacement};
 pub(crate) use self::blocks::Directory;
+pub(crate) use self::blocks::Place;
 pub(crate) use self::catalog::{Catalog, Standing};
 use self::edit::Edit;
 pub(crate) use self::flags::StoredFlag;
 use self::keys::Entry;
 use self::migration::FormatFile;
-pub(crate) use self::places::Place;
 use self::tables::Tables;
 use crate::row::{Key, Row, Source, block_of, key};
 

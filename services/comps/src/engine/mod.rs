@@ -11,21 +11,17 @@
 //! All methods that take the database or fit a model block.
 
 mod commit;
-mod evidence;
 mod fit;
 mod fitted;
 mod journal;
 mod layer;
 mod lookup;
 mod memo;
-mod offers;
 mod publish;
 mod refit;
-mod revalue;
 mod schedule;
 mod scorecard;
 mod share;
-mod storage;
 #[cfg(test)]
 mod tests;
 
@@ -43,13 +39,13 @@ use self::fitted::Blocks;
 pub(crate) use self::fitted::Fitted;
 use self::layer::Layer;
 pub(crate) use self::lookup::Holders;
-pub(crate) use self::offers::Markets;
+pub(crate) use self::lookup::Markets;
 use self::refit::{Task, Work};
 use self::schedule::Inflow;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
+pub(crate) use self::share::Load;
 pub(crate) use self::share::Summary;
-pub(crate) use self::storage::Load;
 pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
 use crate::database::{Database, Position, StoredFlag};
 pub(crate) use crate::row::Tenure;
