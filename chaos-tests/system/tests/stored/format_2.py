@@ -56,13 +56,15 @@ def check_search_and_alerts(site: Installation, expected: Any) -> None:
     # The released index has format 1. This directory delays the promotion of its replacement.
     obstacle = site.data / "search/current.new"
     obstacle.mkdir()
-    site.start("search", "search --data search")
+    site.start("search", "search --data search", probe="/healthz")
     site.start("alerts", "alerts --data alerts --wait 1")
+    wait("the old index is open", lambda: call("search", "GET", "/v1/search/status")["current"])
     index = call("search", "GET", "/v1/search/status")["current"]
-    assert index["name"] == expected["index"], f"the released index does not serve: {index}"
-    query = "q=gardn+%22corner+house%22&city=Seattle&min_beds=3&bounds=47,-123,48,-122"
-    assert index["outdated"] and search_ids(query) == set(listings()) - {"S48"}
+    assert index["name"] == expected["index"] and index["outdated"], index
+    for path in ("/readyz", "/v1/search?q=garden"):
+        assert request("search", "GET", path).status == 503, f"{path} uses the old index"
     obstacle.rmdir()
+    wait("search is ready", lambda: request("search", "GET", "/readyz").status == 200)
     wait("search has caught up", lambda: search_ids() == set(listings()))
     wait("the new prices are indexed", lambda: search_ids("max_price=400000") == {"S15", "S48"})
     status = call("search", "GET", "/v1/search/status")
