@@ -6,7 +6,7 @@
 use anyhow::anyhow;
 use tokio_postgres::Row;
 
-use super::{Postgres, Session, decode, histories, notifications, signed};
+use super::{Postgres, decode, histories, notifications, signed};
 use crate::database::replicas::CLAIM_SECONDS;
 use crate::database::transitions::{DUE_MAX, Evaluation, Limits, Step};
 use crate::database::{Result, StateError};
