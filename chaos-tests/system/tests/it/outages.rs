@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::{Process, Program, beside, http, wait};
+use platbook_chaos_tests::{Process, Program, http, wait};
 use tokio::net::TcpSocket;
 
 use crate::installation::cluster;

@@ -8,7 +8,7 @@ use platbook_valuation::{Basis, Caveat};
 use serde::{Deserialize, Serialize};
 
 use super::{DisplayArgs, Format, ServiceArgs, gap, id_width, parameter, query};
-use crate::valuation::{MarketValue, OpportunityPage, Valuation, money, percent, plain};
+use crate::valuation::{OpportunityPage, Valuation, money, percent, plain};
 
 const PAGE_SIZE: usize = 100;
 const SHOWN_BY_DEFAULT: usize = 20;
