@@ -160,9 +160,8 @@ impl<R: Routers> Redeliveries<R> {
         let transfer = json!({"shard": shard.id, "to": damaged}).to_string();
         let transfer = request(Method::POST, "/v1/cluster/transfer-leader", transfer);
         nodes.lose_registers(damaged, &listings.ids).await?;
-        let is_ready = |status: &ClusterStatus| {
-            status.health.as_deref() == Some("healthy") || status.incarnation > incarnation
-        };
+        let is_ready =
+            |status: &ClusterStatus| status.health == "healthy" || status.incarnation > incarnation;
         self.status_when(is_ready).await?;
         self.store.send(&transfer, &[200, 400, 409, 422]).await?;
         let applied = self.deliver(&listings.old()).await?;

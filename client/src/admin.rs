@@ -61,7 +61,7 @@ impl Admin {
     }
 
     /// Like `export_shard`, but starts at `cursor` (empty for the beginning) and interleaves the
-    /// listings with cursors, which are lines that hold a JSON string. Requires format level 3.
+    /// listings with cursors, which are lines that hold a JSON string.
     pub async fn export_shard_from(
         &self,
         shard: ShardId,

@@ -1,5 +1,4 @@
-//! The requests with which backups export and import ordering state. All are idempotent, and
-//! require format level 3.
+//! The requests with which backups export and import ordering state. All are idempotent.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
@@ -53,8 +52,8 @@ impl Admin {
         self.client.write_json(&post("/v1/restore/batch", batch)).await
     }
 
-    /// Like [`Admin::restore_batch`], but identifies the data that is being restored. From format
-    /// level 5, the cluster records the first `source` of a restore, in percent-encoded form.
+    /// Like [`Admin::restore_batch`], but identifies the data that is being restored. The cluster
+    /// records the first `source` of a restore, in percent-encoded form.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
 //! Reads and changes the compare-and-set records in which a feed's programs keep their progress.
 
+use http::Method;
 use http::header::CONTENT_TYPE;
-use http::{Method, StatusCode};
 use platbook_protocol::problem::Code;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,6 @@ use serde_json::value::RawValue;
 
 use crate::client::{Client, JSON};
 use crate::error::{Error, WriteError};
-use crate::problem::Problem;
 use crate::transport::{Call, escape};
 
 /// A handle for the checkpoints of a cluster.
@@ -37,9 +36,8 @@ pub enum CheckpointError {
     /// Another version is current. The caller's may have been stored just before it.
     #[error("another process has changed the checkpoint")]
     Conflict,
-    /// The cluster or the router is too old, or the caller lacks the permission. A router of an
-    /// earlier release forbids unknown routes, so the two cannot be told apart.
-    #[error("checkpoints require format level 7 and the `ingest` permission")]
+    /// The caller lacks the permission.
+    #[error("checkpoints require the `ingest` permission")]
     Unsupported,
     /// The value does not match the caller's type.
     #[error("the checkpoint has an unknown form")]
@@ -52,16 +50,10 @@ pub enum CheckpointError {
     Write(WriteError),
 }
 
-fn is_unsupported(problem: &Problem) -> bool {
-    problem.is(Code::EarlierRelease)
-        || problem.status == StatusCode::NOT_FOUND.as_u16()
-        || problem.status == StatusCode::FORBIDDEN.as_u16()
-}
-
 impl From<Error> for CheckpointError {
     fn from(error: Error) -> CheckpointError {
         match error.problem() {
-            Some(problem) if is_unsupported(problem) => CheckpointError::Unsupported,
+            Some(problem) if problem.is(Code::Forbidden) => CheckpointError::Unsupported,
             _ => CheckpointError::Read(error),
         }
     }
@@ -71,7 +63,7 @@ impl From<WriteError> for CheckpointError {
     fn from(error: WriteError) -> CheckpointError {
         match error.problem() {
             Some(problem) if problem.is(Code::PreconditionFailed) => CheckpointError::Conflict,
-            Some(problem) if is_unsupported(problem) && !error.is_unknown() => {
+            Some(problem) if problem.is(Code::Forbidden) && !error.is_unknown() => {
                 CheckpointError::Unsupported
             }
             _ => CheckpointError::Write(error),

@@ -107,9 +107,19 @@ pub(crate) async fn call<Q: Encode, A: Decode<()>>(
     request: &Q,
     timeout: Duration,
 ) -> Result<A, CallError> {
+    send(cluster_view, address, cluster_view.request(address, path), request, timeout).await
+}
+
+/// Like [`call`], with the given request head.
+pub(crate) async fn send<Q: Encode, A: Decode<()>>(
+    cluster_view: &ClusterView,
+    address: &str,
+    head: http::request::Builder,
+    request: &Q,
+    timeout: Duration,
+) -> Result<A, CallError> {
     let body = Bytes::from(codec::encode(request));
-    let exchange = exchange(cluster_view, address, cluster_view.request(address, path), body);
-    finish(address, exchange, timeout).await
+    finish(address, exchange(cluster_view, address, head, body), timeout).await
 }
 
 /// Like [`call`], but reuses the connection until a call on it fails.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use http::HeaderMap;
-use platbook_protocol::level::{LEVELS_HEADER, Levels, PROTOCOL_HEADER};
+use platbook_protocol::level::{LEVELS_HEADER, Level, Levels};
 use platbook_protocol::map::{ClusterId, ShardMap};
+use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::net::TcpStream;
 use platbook_tls::{Dialer, Stream};
@@ -22,6 +23,7 @@ pub(crate) const NODE_HEADER: &str = "platbook-node";
 #[derive(Clone)]
 pub(crate) struct ClusterView {
     own: NodeId,
+    levels: Levels,
     dialer: Dialer,
     pool: Pool,
     map: Arc<watch::Sender<Option<Arc<ShardMap>>>>,
@@ -30,7 +32,41 @@ pub(crate) struct ClusterView {
 impl ClusterView {
     pub(crate) fn new(own: NodeId, dialer: Dialer) -> ClusterView {
         let map = Arc::new(watch::Sender::new(None));
-        ClusterView { own, dialer, pool: Pool::default(), map }
+        ClusterView { own, levels: Levels::SPOKEN, dialer, pool: Pool::default(), map }
+    }
+
+    pub(crate) fn with_levels(self, levels: Levels) -> ClusterView {
+        ClusterView { levels, ..self }
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    /// Returns the format levels that this node speaks.
+    pub(crate) fn levels(&self) -> Levels {
+        self.levels
+    }
+
+    /// Returns the cluster's format level, as far as this node knows it.
+    pub(crate) fn level(&self) -> Option<Level> {
+        self.map.borrow().as_ref().map(|map| map.level)
+    }
+
+    /// Returns the reason to serve no data, while the cluster waits for its
+    /// [raise](crate::system::upgrade).
+    pub(crate) fn unraised(&self) -> Option<String> {
+        let served = self.levels.oldest;
+        let level = self.level().filter(|level| *level < served)?;
+        Some(format!(
+            "the cluster has format level {level}, and is raised to {served} once a majority of \
+             the nodes runs this release"
+        ))
+    }
+
+    /// Refuses a data call until the cluster has been raised. The caller may retry.
+    pub(crate) fn check_level(&self, shard: ShardId) -> Result<(), RpcError> {
+        self.unraised().map_or(Ok(()), |reason| Err(RpcError::Unavailable { shard, reason }))
     }
 
     /// Returns the open connections for frequent calls.
@@ -88,8 +124,7 @@ impl ClusterView {
     /// Builds a `POST` request with headers that identify this node and its cluster.
     pub(crate) fn request(&self, address: &str, path: &str) -> http::request::Builder {
         let request = http::Request::post(format!("http://{address}{path}"))
-            .header(PROTOCOL_HEADER, Levels::FIRST.to_string())
-            .header(LEVELS_HEADER, Levels::OWN.to_string())
+            .header(LEVELS_HEADER, self.levels.to_string())
             .header(NODE_HEADER, self.own.to_string());
         match self.cluster() {
             Some(cluster) => request.header(CLUSTER_HEADER, cluster.to_string()),
@@ -105,24 +140,12 @@ impl ClusterView {
     ) -> Option<(RejectionKind, String)> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let Some(levels) = levels_of(headers) else {
-            return Some((
-                RejectionKind::Protocol,
-                format!("{LEVELS_HEADER} and {PROTOCOL_HEADER} do not specify a format level"),
-            ));
+            let objection = format!("{LEVELS_HEADER} does not specify a format level");
+            return Some((RejectionKind::Protocol, objection));
         };
-        // Routers get responses at their own format level. A node stores data written by other
-        // nodes, so it must support the cluster's level.
-        let level = self.map.borrow().as_ref().map(|map| map.level);
-        let level = level.filter(|_| headers.contains_key(NODE_HEADER));
-        let objection = match level {
-            Some(level) if !levels.contains(level) => {
-                Some(format!("caller reads format level {levels}, this cluster has {level}"))
-            }
-            Some(_) | None if !levels.meet(&Levels::OWN) => {
-                Some(format!("caller reads format level {levels}, this node {}", Levels::OWN))
-            }
-            Some(_) | None => None,
-        };
+        // Routers get responses at their own format level.
+        let level = self.level().filter(|_| headers.contains_key(NODE_HEADER));
+        let objection = level_objection(self.levels, levels, level);
         if let Some(objection) = objection {
             return Some((RejectionKind::Protocol, objection));
         }
@@ -152,8 +175,50 @@ impl ClusterView {
     }
 }
 
-/// Returns the format levels that a caller supports, or `None` if it does not specify them.
+/// Returns the reason why a node that speaks `own` rejects a caller that speaks `caller`, if any.
+/// `level` is that of the cluster, if the caller is a node and must therefore store its formats.
+fn level_objection(own: Levels, caller: Levels, level: Option<Level>) -> Option<String> {
+    let of_callee = match level {
+        _ if !caller.meet(&own) => format!("this node {own}"),
+        // As a leader, such a node would keep the cluster at its old level.
+        Some(level) if level < own.oldest && caller.oldest < own.oldest => {
+            format!("and only nodes of {own} raise this cluster from {level}")
+        }
+        Some(level) if !caller.contains(level.max(own.oldest)) => {
+            format!("this cluster has {level}")
+        }
+        Some(_) | None => return None,
+    };
+    Some(format!("caller speaks format level {caller}, {of_callee}"))
+}
+
+/// Returns the format levels that a caller speaks, or `None` if it does not specify them.
 pub(crate) fn levels_of(headers: &HeaderMap) -> Option<Levels> {
-    let named = headers.get(LEVELS_HEADER).or_else(|| headers.get(PROTOCOL_HEADER));
-    Levels::parse(named?.to_str().ok()?)
+    Levels::parse(headers.get(LEVELS_HEADER)?.to_str().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_caller_must_speak_the_level_that_the_cluster_has_or_is_raised_to() {
+        for (case, own, caller, level, is_accepted) in [
+            ("a router of 0.5.0", "8", "1-8", None, true),
+            ("a router of 0.4.0", "8", "1-7", None, false),
+            ("a node of 0.5.0 in a rolling upgrade", "8", "1-8", Some(8), true),
+            ("a node of 0.5.0 before the raise", "8", "1-8", Some(7), false),
+            ("a node of 0.4.0 before the raise", "8", "1-7", Some(7), false),
+            ("a node of 0.4.0 after the raise", "8", "1-7", Some(8), false),
+            ("this release before the raise", "8", "8", Some(1), true),
+            ("the next release before the raise", "8", "8-9", Some(1), true),
+            ("a rollback before the next level", "8-9", "8", Some(8), true),
+            ("a rollback after the next level", "8-9", "8", Some(9), false),
+            ("a router after the next level", "8-9", "8", None, true),
+        ] {
+            let [own, caller] = [own, caller].map(|levels| Levels::parse(levels).unwrap());
+            let objection = level_objection(own, caller, level.map(Level));
+            assert_eq!(objection.is_none(), is_accepted, "{case}: {objection:?}");
+        }
+    }
 }

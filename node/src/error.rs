@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use platbook_engine::error::StoreError;
 use platbook_engine::log::LogError;
 use platbook_protocol::NodeId;
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_server::AccessError;
 
@@ -100,6 +101,18 @@ pub enum NodeError {
         peer: NodeId,
         /// The reason that the peer gave.
         reason: String,
+    },
+    /// The cluster is running an earlier release, at a format level that this one does not serve.
+    #[error(
+        "node {peer} runs an earlier release at format level {level}, which this release does not \
+         serve. Either stop all nodes, copy their data, and start them all with this release, or \
+         upgrade the cluster to 0.5.0 and finish that upgrade first; see docs/upgrading.md"
+    )]
+    EarlierRelease {
+        /// The peer.
+        peer: NodeId,
+        /// The level of its cluster.
+        level: Level,
     },
     /// The data directory is empty and no peers are configured.
     #[error("data directory is empty and no peers are given")]

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::{ReplicaId, ShardId};
@@ -127,9 +126,6 @@ pub(crate) async fn order_replacement(
     let (next, _) = order(&map).map_err(|error| error.to_string())?;
     if next == *map {
         return Ok(());
-    }
-    if map.level < Level::TRANSITIONS {
-        return Err("at format level 1, only an administrator can replace it".into());
     }
     if !RepairBug::FalseMajority.is_planted_for_test() {
         contents::keep_copy(node, shard, replica).await?;

@@ -14,9 +14,9 @@ use platbook_protocol::rpc::{GetMap, MapAnswer};
 use tracing::error;
 
 use crate::client::{self, CallError};
-use crate::cluster_view::ClusterView;
 use crate::error::NodeError;
 use crate::node::Node;
+use crate::system::upgrade;
 
 /// The timeout of a call, and therefore the delay that a stalled peer adds to startup.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,10 +54,9 @@ pub(crate) async fn check_rejection(
     if !matches!(failure, CallError::Status { status: StatusCode::FORBIDDEN, .. }) {
         return Ok(());
     }
-    // A view without a map sends no cluster ID, like a node that is about to join.
-    let view = ClusterView::new(node.config().node(), node.security().dialer());
+    let head = upgrade::open_request(address, "/rpc/map");
     let request = GetMap { known_epoch: 0, wait_ms: 0 };
-    let response = client::call(&view, address, "/rpc/map", &request, CALL_TIMEOUT).await;
+    let response = client::send(node.cluster_view(), address, head, &request, CALL_TIMEOUT).await;
     let Ok(MapAnswer { map: Some(map), .. }) = response else { return Ok(()) };
     if !node.cluster_view().map().is_some_and(|own| map.supersedes(&own)) {
         return Ok(());

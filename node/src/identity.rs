@@ -296,8 +296,8 @@ fn render(identity: &Identity) -> String {
 fn parse(text: &str) -> Result<Identity, String> {
     let body = checked(text)?;
     let level = Level(field(body, "format")?.parse().map_err(|_| "format is not a number")?);
-    if !Levels::OWN.contains(level) {
-        return Err(format!("format {level}, this program reads {}", Levels::OWN));
+    if !Levels::READ.contains(level) {
+        return Err(format!("format {level}, this program reads {}", Levels::READ));
     }
     let node = NodeId(field(body, "node")?.parse().map_err(|_| "node is not a number")?);
     let fresh = field(body, "fresh-from")?.parse().map_err(|_| "fresh-from is not a number")?;

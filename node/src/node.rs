@@ -34,8 +34,8 @@ use crate::rejections::RejectionLog;
 use crate::scrub::Scrub;
 use crate::shard::{Shards, Turns};
 use crate::space::DiskBudget;
-use crate::system::readdress;
 use crate::system::survey::Survey;
+use crate::system::{readdress, upgrade};
 use crate::tuning::Tuning;
 use crate::{health, replicas};
 
@@ -84,7 +84,7 @@ pub(crate) struct Disk {
 }
 
 impl Node {
-    pub(crate) fn open(
+    pub(crate) async fn open(
         environment: Environment,
         config: NodeConfig,
         tuning: Tuning,
@@ -92,15 +92,17 @@ impl Node {
     ) -> Result<Arc<Node>, NodeError> {
         let data = DataDir::open(&config.data)?;
         data.check_recovery()?;
-        let identity = data.identity(config.node())?;
         data.check_log()?;
+        let cluster_view =
+            ClusterView::new(config.node(), security.dialer()).with_levels(tuning.levels);
+        upgrade::prepare(&data, &cluster_view).await?;
+        let identity = data.identity(config.node())?;
         let health = Health::default();
         if let Some(damage) = data.damage()? {
             health.on_damage(damage);
         }
         let memory =
             Memory::divide(config.memory_max).with_ordering_cache(tuning.ordering_cache_max);
-        let cluster_view = ClusterView::new(config.node(), security.dialer());
         let shutdown = CancellationToken::new();
         let peers = Peers::new(cluster_view.clone(), shutdown.child_token())
             .with_snapshots(tuning.snapshot_bytes_per_second, environment.simulated.is_none());
@@ -288,7 +290,9 @@ impl Node {
         }
         // Create the log first, because an identity without a log indicates data loss.
         self.data.clear_unowned()?;
-        let identity = Identity::new(self.config.node(), first_map, fresh_from);
+        let mut identity = Identity::new(self.config.node(), first_map, fresh_from);
+        // The map may be about to be raised.
+        identity.level = identity.level.max(self.tuning.levels.oldest);
         let disk = self.open_disk(identity, false)?;
         // Persist the identity before publishing the storage. Without an identity, the next start
         // would delete the storage, including any votes and entries.
@@ -367,6 +371,9 @@ impl Node {
         let Some(map) = self.cluster_view.map().filter(|_| self.disk.get().is_some()) else {
             return Some("cluster is not formed".into());
         };
+        if let Some(reason) = self.cluster_view.unraised() {
+            return Some(reason);
+        }
         let lost = self.replicas_lost();
         if lost > 0 {
             return Some(format!("{lost} replicas of an earlier disk are not rebuilt yet"));

@@ -35,7 +35,7 @@ async fn live(
     config.check().map_err(NodeError::Config)?;
     let local_calls = environment.local_calls.clone();
     let security = config.security().open(environment.clock.clone())?;
-    let node = Node::open(environment, config, tuning, security.clone())?;
+    let node = Node::open(environment, config, tuning, security.clone()).await?;
     fencing::check_peers(&node).await?;
     let server = server::bind(node.config(), security).await?;
     let service = Service::new(node.clone(), node.request_bytes());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use platbook_engine::store::Compaction;
+use platbook_protocol::level::Levels;
 
 /// Settings for [`run`](crate::run()). Start from the default and change single fields.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +27,9 @@ pub struct Tuning {
     pub may_readdress: bool,
     /// Limits the ordering cache, which otherwise may take half of the memory for caches.
     pub ordering_cache_max: Option<u64>,
+    /// The format levels that the node speaks. Tests lower them to write the log entries of an
+    /// earlier release, and to stand in for its nodes.
+    pub levels: Levels,
 }
 
 impl Default for Tuning {
@@ -39,6 +43,7 @@ impl Default for Tuning {
             away_max: None,
             may_readdress: false,
             ordering_cache_max: None,
+            levels: Levels::SPOKEN,
         }
     }
 }

@@ -105,7 +105,7 @@ fn whole<T>(
 }
 
 /// The slots that a caller expects a shard to own. This must be the last field of a message. `None`
-/// encodes to zero bytes, for compatibility with the first release, which has no splits.
+/// encodes to zero bytes, and accepts any slots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExpectedSlots(pub Option<SlotRange>);
 
@@ -240,9 +240,9 @@ impl<Context> Decode<Context> for ShardMap {
             NAMES_LEVEL => (Level(u32::decode(decoder)?), u8::decode(decoder)?),
             first => (Level::FIRST, first),
         };
-        if !Levels::OWN.contains(level) {
+        if !Levels::READ.contains(level) {
             let problem =
-                format!("a map of format level {level}; this release reads {}", Levels::OWN);
+                format!("a map of format level {level}; this release reads {}", Levels::READ);
             return Err(DecodeError::OtherString(problem));
         }
         let cluster = ClusterId(number_behind(first, decoder)?);

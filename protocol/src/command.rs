@@ -18,7 +18,7 @@ use bincode::{Decode, Encode};
 use crate::agreement::calls::{ComparisonCursor, Realignment};
 use crate::checkpoint::CheckpointChange;
 pub use crate::command_codec::entry::CommandDecodeError;
-pub use crate::command_codec::operation::{Operations, level_of_operations};
+pub use crate::command_codec::operation::Operations;
 pub use crate::command_codec::outcome::Response;
 use crate::conditional::WriteKey;
 use crate::coordination::Verdict;
@@ -40,9 +40,9 @@ use crate::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip};
 pub enum Command<'a> {
     /// Applies operations in order. They are decoded one at a time, and borrow from the entry.
     Batch(Header, Operations<'a>),
-    /// Repairs or protects a data shard. Requires [`Level::REPAIRS`].
+    /// Repairs or protects a data shard.
     Repairs(Stamp, Vec<Repair>),
-    /// Moves the shard's upper slots to a new shard. Requires [`Level::TRANSITIONS`].
+    /// Moves the shard's upper slots to a new shard.
     Split(Split),
     /// Changes the system shard.
     System(SystemOperation),
@@ -67,10 +67,8 @@ pub enum Operation<'a> {
     /// Merges a message into its register.
     Admit(Submission<'a>),
     /// Like `Admit`, but also performs the remaining steps if all affected rows are in this shard.
-    /// Requires [`Level::WHOLE_WRITES`].
     Deliver(Submission<'a>),
     /// Reports an admitted message if it has been overtaken since, without a new decision.
-    /// Requires [`Level::LATE_REPORTS`].
     Report {
         /// The listing ID.
         id: &'a str,
@@ -93,7 +91,7 @@ pub enum Operation<'a> {
         digest: Digest,
         /// The row's bytes.
         body: Body<'a>,
-        /// The message that causes the change. Requires [`Level::LATE_REPORTS`].
+        /// The message that causes the change.
         cause: Option<Received>,
     },
     /// Replaces a row with a delete marker.
@@ -106,7 +104,7 @@ pub enum Operation<'a> {
         revision: Revision,
         /// The ZIP to which it has moved, or `None` if it was deleted.
         moved_to: Option<Zip>,
-        /// The message that causes the change. Requires [`Level::LATE_REPORTS`].
+        /// The message that causes the change.
         cause: Option<Received>,
     },
     /// Marks a register's decision as complete.
@@ -122,7 +120,7 @@ pub enum Operation<'a> {
         /// zero, because that is the encoding of `MigrateRows`.
         collect_max: u32,
     },
-    /// Adds metadata keys to the next rows that lack them. Requires [`Level::ROW_METADATA`].
+    /// Adds metadata keys to the next rows that lack them.
     MigrateRows,
     /// Stores a message that cannot be applied.
     Quarantine {
@@ -201,15 +199,15 @@ pub struct Submission<'a> {
     pub floor: Revision,
     /// The state that the listing must have.
     pub condition: Option<Condition>,
-    /// What a conditional message asks beyond that. Requires [`Level::WRITE_KEYS`].
+    /// What a conditional message asks beyond that.
     pub tag: Option<Tag>,
     /// The message as history dates it. A tagged message has none, because its send time does not
-    /// order it. Requires [`Level::LATE_REPORTS`].
+    /// order it.
     pub dating: Option<Dating>,
-    /// How an upsert is compared with the stored listing. Requires [`Level::SKETCHES`].
+    /// How an upsert is compared with the stored listing.
     pub vetting: Option<Vetting>,
     /// How far the router lets a send time be ahead, if that is further than usual. A sequence
-    /// number has no limit. Requires [`Level::FUTURE_TIMES`].
+    /// number has no limit.
     pub leeway_ms: Option<u64>,
     /// The body of an upsert, if the shard may need it.
     pub body: Option<Body<'a>>,
@@ -249,9 +247,9 @@ impl<'a> Submission<'a> {
 pub enum Condition {
     /// The listing exists, at this revision.
     Revision(Revision),
-    /// The listing exists. Requires [`Level::OPEN_CONDITIONS`].
+    /// The listing exists.
     Present,
-    /// The listing does not exist. Requires [`Level::OPEN_CONDITIONS`].
+    /// The listing does not exist.
     Absent,
     /// No state will do, so an upsert must repeat the live listing, and needs no body.
     Unchanged,
@@ -329,13 +327,13 @@ pub enum Repair {
     /// Resets horizons that a wrong clock has moved; see [`crate::time::Horizons::reset`].
     ResetHorizons,
     /// Lowers the times in a register that a wrong clock has put in the future, and reports the
-    /// listing as a suspect. Requires format level 6. From level 8 on, it notes those times that
+    /// listing as a suspect. From level 8 on, it notes those times that
     /// the retention clock keeps it from lowering.
     LowerTimes {
         /// The listing ID.
         id: String,
     },
-    /// Like `Fence`, but outlasts `ResetHorizons` for one listing. Requires format level 7.
+    /// Like `Fence`, but outlasts `ResetHorizons` for one listing.
     FenceListing {
         /// A ZIP of the shard.
         zip: Zip,
@@ -344,45 +342,27 @@ pub enum Repair {
         /// The highest revision that must no longer be written.
         revision: Revision,
     },
-    /// Precedes a scan of all registers for future times. Requires format level 8.
+    /// Precedes a scan of all registers for future times.
     BeginTimeCheck,
     /// Follows that scan, and ends the shard's report of the times that it has lowered. It has no
-    /// effect if a clock was wrong in between. Requires format level 8.
+    /// effect if a clock was wrong in between.
     EndTimeCheck {
         /// The greatest future time that the scan has left.
         remaining: Option<TimeMs>,
     },
     /// Changes a register so that it accounts for rows that contradict it. The sweeper then writes
-    /// and erases rows as usual. Requires format level 8.
+    /// and erases rows as usual.
     Realign(Box<Realignment>),
     /// Orders the leader to compare all the shard's rows and registers with their counterparts, and
-    /// makes the writes of earlier decisions expire. Requires format level 8.
+    /// makes the writes of earlier decisions expire.
     BeginComparison,
-    /// Records the progress of that comparison. Requires format level 8.
+    /// Records the progress of that comparison.
     Compared {
         /// The time of the entry that ordered it.
         begun: TimeMs,
         /// Where it continues, or `None` if it has ended.
         next: Option<ComparisonCursor>,
     },
-}
-
-impl Repair {
-    /// Returns the format level that the command requires.
-    pub fn level(&self) -> Level {
-        match self {
-            Repair::Fence { .. }
-            | Repair::HalfWritten { .. }
-            | Repair::Confirmed { .. }
-            | Repair::ResetHorizons => Level::REPAIRS,
-            Repair::LowerTimes { .. } => Level::LOWERED_TIMES,
-            Repair::FenceListing { .. } => Level::LISTING_FENCES,
-            Repair::BeginTimeCheck | Repair::EndTimeCheck { .. } => Level::FUTURE_TIMES,
-            Repair::Realign(_) | Repair::BeginComparison | Repair::Compared { .. } => {
-                Level::AGREEMENT
-            }
-        }
-    }
 }
 
 /// The shard that a split creates.
@@ -435,7 +415,7 @@ pub enum SystemOperation {
         /// The change.
         change: GroupChange,
     },
-    /// Changes a consumer group on behalf of a requester. Requires [`Level::GROUP_OWNERS`].
+    /// Changes a consumer group on behalf of a requester.
     RequestGroup {
         /// Its name.
         name: String,
@@ -444,10 +424,9 @@ pub enum SystemOperation {
         /// The request.
         request: GroupRequest,
     },
-    /// Ends an incarnation, and deletes all consumer groups and checkpoints. Requires
-    /// [`Level::ERAS`].
+    /// Ends an incarnation, and deletes all consumer groups and checkpoints.
     DeclareRewind(DeclareRewind),
-    /// Changes a checkpoint if it has the expected version. Requires [`Level::CHECKPOINTS`].
+    /// Changes a checkpoint if it has the expected version.
     ChangeCheckpoint(CheckpointChange),
 }
 

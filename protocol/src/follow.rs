@@ -1,7 +1,7 @@
-//! The `POST /rpc/follow` protocol, by which a node streams a shard's changes to a router.
+//! The protocol by which a node streams a shard's changes to a router.
 //!
 //! The response is a sequence of length-prefixed (u32 LE) messages. The first is an encoded
-//! `Result<FollowStart, RpcError>`, and each later one is a [`FollowMessage`].
+//! `Result<EraStart, RpcError>`, and each later one is an era or a [`FollowMessage`].
 //!
 //! A state or catch-up position first yields rows and then `StateEnd`. After that, each sequence
 //! number appears once and in order, either as a `Change` or within a `Skip`.
@@ -205,11 +205,6 @@ impl FollowMessage<'_> {
     }
 }
 
-/// Appends the first message.
-pub fn push_start(start: &Result<FollowStart, crate::rpc::RpcError>, out: &mut Vec<u8>) {
-    push(out, |out| out.extend_from_slice(&codec::encode(start)));
-}
-
 pub(crate) fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
@@ -221,11 +216,13 @@ pub(crate) fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::Era;
+    use crate::history::calls::{EraStart, push_start};
 
     #[test]
     fn messages_match_the_wire_format() {
         let mut out = Vec::new();
-        push_start(&Ok(FollowStart::Serving), &mut out);
+        push_start(&Ok(EraStart::Found { start: FollowStart::Serving, era: Era(9) }), &mut out);
         let body = Body { summary: &[7], frame: b"ff" };
         let (zip, seq, revision) = (Zip::Code(*b"98103"), Seq(3), Revision(300));
         FollowMessage::Row { cursor: b"k", zip, id: "a", revision, seq, body }.push(&mut out);
@@ -238,7 +235,7 @@ mod tests {
         FollowMessage::Quiet.push(&mut out);
         FollowMessage::Later { cursor: b"k", zip, id: "a", revision, seq }.push(&mut out);
         let expected = [
-            [3, 0, 0, 0, 1, 0, 0].as_slice(),
+            [5, 0, 0, 0, 1, 0, 1, 0, 9].as_slice(),
             &[20, 0, 0, 0, 0, 1, b'k', 0],
             b"98103",
             &[1, b'a', 251, 44, 1, 3, 1, 7, 2, b'f', b'f'],

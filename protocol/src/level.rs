@@ -1,12 +1,14 @@
 //! Format levels, which control the formats that a cluster may store and send.
 //!
 //! A level covers all formats of a release: records, log entries, the shard map and messages. A
-//! release reads a range of levels and writes the level recorded in the map. Two releases can
-//! therefore run side by side, and a process can be downgraded until the map's level is raised.
-//! After that, an older release refuses to open the data, and other nodes reject it.
+//! cluster writes the level recorded in its map. Two releases that speak that level can run side by
+//! side, and a process can be downgraded until the map's level is raised. After that, an older
+//! release refuses to open the data, and other nodes reject it.
 //!
-//! Each gated feature has a constant here. Code must check the map's level before using the
-//! feature.
+//! A release [reads](Levels::READ) the stored data of every level, but [speaks](Levels::SPOKEN)
+//! only the newest ones. Its nodes raise an older cluster before they serve it. The named levels
+//! below 8 therefore concern only stored bytes. A feature of a later level gets a constant here,
+//! and code must check the map's level before using it.
 
 use std::fmt;
 
@@ -21,67 +23,25 @@ impl Level {
     pub const FIRST: Level = Level(1);
     /// Shard maps that record their format level.
     pub const LEVELLED_MAPS: Level = Level(2);
-    /// Upserts whose `modified` is a local time of an unknown zone.
-    pub const TIMES_WITHOUT_ZONE: Level = Level(2);
-    /// Writes conditional on a listing's presence or absence.
-    pub const OPEN_CONDITIONS: Level = Level(2);
-    /// Single-command writes when the register and rows share a shard.
-    pub const WHOLE_WRITES: Level = Level(2);
-    /// Single-RPC reads by ID when the register and row share a shard.
-    pub const WHOLE_READS: Level = Level(2);
-    /// Leader leases.
-    pub const LEASES: Level = Level(2);
-    /// Node and replica changes driven by the shard map.
-    pub const TRANSITIONS: Level = Level(2);
     /// Log entries that specify how long delete markers are retained.
     pub const MARKER_RETENTION: Level = Level(3);
-    /// The ordering mode as a write-once setting of the system shard.
-    pub const STORED_ORDERING: Level = Level(3);
     /// The journal of ordering state, and restores that are recorded in the shard map.
     pub const ORDERING_JOURNAL: Level = Level(3);
-    /// Shard scans that report cursors and resume from them.
-    pub const RESUMABLE_SCANS: Level = Level(3);
     /// Row metadata under separate keys, so that a write does not read the previous body.
     pub const ROW_METADATA: Level = Level(4);
-    /// Compression dictionaries that are retrained when the feed changes.
-    pub const RETRAINED_DICTIONARIES: Level = Level(4);
     /// Rows that report every new revision as a change, and whose horizon also applies while they
     /// are live.
     pub const FENCED_ROWS: Level = Level(5);
-    /// Admissions that carry a [`WriteKey`](crate::conditional::WriteKey) or reorder a write.
-    pub const WRITE_KEYS: Level = Level(5);
     /// [`Repair`](crate::repair::Repair) commands, and the records of unconfirmed decisions.
     pub const REPAIRS: Level = Level(5);
-    /// The source of a restore in the setting `restored`.
-    pub const RESTORE_IDENTITY: Level = Level(5);
-    /// Consumer groups that have an owner, and group commands that identify their requester.
-    pub const GROUP_OWNERS: Level = Level(5);
     /// The eras of a shard, tokens that name them, and declared rewinds.
     pub const ERAS: Level = Level(6);
-    /// Admissions that carry their write key in a field of its own.
-    pub const KEY_FIELDS: Level = Level(6);
-    /// The repair `LowerTimes`.
-    pub const LOWERED_TIMES: Level = Level(6);
-    /// Operations that name their message, changes that have origins, and late reports.
-    pub const LATE_REPORTS: Level = Level(7);
-    /// Admissions that carry a sketch of their listing.
-    pub const SKETCHES: Level = Level(7);
-    /// Checkpoints in the system shard.
-    pub const CHECKPOINTS: Level = Level(7);
-    /// The repair `FenceListing`.
-    pub const LISTING_FENCES: Level = Level(7);
     /// Shards that keep a ledger of their contents.
     pub const LEDGERS: Level = Level(7);
-    /// Several calls to a node in one request.
-    pub const BUNDLES: Level = Level(7);
-    /// One heartbeat message for all quiet groups. Earlier releases close a link that carries it.
-    pub const BEATS: Level = Level(7);
     /// Late reports of versions that were published out of order.
     pub const PROVIDER_ORDER: Level = Level(8);
     /// Shards that refuse a message instead of letting it lose to a send time in the future.
     pub const FUTURE_TIMES: Level = Level(8);
-    /// Sketches that say whether their offer has ended.
-    pub const ENDINGS: Level = Level(8);
     /// The comparison of rows with registers, its repairs, and the tenures that those rely on.
     pub const AGREEMENT: Level = Level(8);
     /// The newest level that this release reads and writes.
@@ -104,16 +64,15 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// The levels that this release supports.
-    pub const OWN: Levels = Levels { oldest: Level::FIRST, newest: Level::NEWEST };
+    /// The levels whose stored data this release opens.
+    pub const READ: Levels = Levels { oldest: Level::FIRST, newest: Level::NEWEST };
+    /// The levels at which this release serves data and talks to other processes.
+    pub const SPOKEN: Levels = Levels { oldest: Level(8), newest: Level::NEWEST };
 
-    /// Whether the release reads `level`.
+    /// Returns whether `level` is in the range.
     pub fn contains(&self, level: Level) -> bool {
         (self.oldest..=self.newest).contains(&level)
     }
-
-    /// The levels of the first release, which sends only [`PROTOCOL_HEADER`].
-    pub const FIRST: Levels = Levels { oldest: Level::FIRST, newest: Level::FIRST };
 
     /// Returns whether the ranges overlap, so that the two releases can communicate.
     pub fn meet(&self, other: &Levels) -> bool {
@@ -138,12 +97,10 @@ impl fmt::Display for Levels {
     }
 }
 
-/// The request header that lists the caller's [`Levels`].
+/// The request header that lists the [`Levels`] that the caller speaks.
 pub const LEVELS_HEADER: &str = "platbook-levels";
-/// The first release's version header. Its nodes accept only their own value.
-pub const PROTOCOL_HEADER: &str = "platbook-protocol";
 
-/// `POST /rpc/levels`: returns the node's [`Levels`]. The first release lacks this RPC.
+/// `POST /rpc/levels`: returns the [`Levels`] that the node speaks.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub struct GetLevels {}
 

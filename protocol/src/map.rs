@@ -127,8 +127,7 @@ pub fn shards_for(cores: u32) -> u32 {
     (cores / CORES_PER_SHARD).clamp(1, SHARDS_DEFAULT_MAX)
 }
 
-/// `POST /rpc/resources`: returns the node's resources for sizing a new cluster. The first release
-/// lacks this RPC.
+/// `POST /rpc/resources`: returns the node's resources for sizing a new cluster.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub struct GetResources {}
 

@@ -13,8 +13,7 @@ pub const CLOCKED: &str = "clocked";
 /// The mode that orders messages by the provider's sequence number.
 pub const SEQUENCED: &str = "sequenced";
 
-/// `POST /rpc/ordering`: returns the stored mode as an `Option<String>`. Requires
-/// [`Level::STORED_ORDERING`](crate::level::Level::STORED_ORDERING).
+/// `POST /rpc/ordering`: returns the stored mode as an `Option<String>`.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct ResolveOrdering {
     /// The time remaining until the caller's deadline, in milliseconds.

@@ -1,4 +1,4 @@
-//! RPCs for node administration and replica placement. The first release lacks them.
+//! RPCs for node administration and replica placement.
 
 use bincode::{Decode, Encode};
 

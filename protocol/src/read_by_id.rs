@@ -18,7 +18,6 @@ use crate::{Revision, Zip};
 
 /// The per-ID response to `POST /rpc/listings`, whose request is a
 /// [`ReadRegisters`](crate::rpc::ReadRegisters). It includes the row if that is in the same shard.
-/// Requires [`Level::WHOLE_READS`](crate::level::Level::WHOLE_READS).
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ListingView {
     /// No such listing.

@@ -3,6 +3,9 @@
 //! Each request is an HTTP/2 `POST` to the path documented on its type, with a body encoded by
 //! [`crate::codec`]. Each response is a `Result<T, RpcError>`, except for streams such as [`scan`].
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::ExpectedSlots;
@@ -12,17 +15,35 @@ use crate::row::Row;
 use crate::{NodeId, ReplicaId, Revision, Seq, ShardId, TimeMs, Zip};
 
 /// How fresh a read must be.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Consistency {
     /// The read sees every write acknowledged before it began.
     #[default]
-    Linearizable,
-    /// Equivalent to `Linearizable`. Routers of the first release send this value.
-    Lease,
+    Linearizable = 0,
     /// A node that considers itself leader reads its applied state, which may be stale. Use this
     /// only for rows whose revision is verified separately.
-    Applied,
+    // The number 1 is retired.
+    Applied = 2,
 }
+
+// The derived encoding would number the variants by position.
+impl Encode for Consistency {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (*self as u32).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Consistency {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        match u32::decode(decoder)? {
+            0 => Ok(Consistency::Linearizable),
+            2 => Ok(Consistency::Applied),
+            other => Err(DecodeError::OtherString(format!("unknown consistency {other}"))),
+        }
+    }
+}
+
+bincode::impl_borrow_decode!(Consistency);
 
 /// An RPC error. This type defines whether a failure is retryable, final or of unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
@@ -77,8 +98,7 @@ pub enum RpcError {
         /// A human-readable explanation.
         reason: String,
     },
-    /// A split moved a requested or expected slot to another shard. No effect. This occurs only
-    /// from [`Level::TRANSITIONS`](crate::level::Level::TRANSITIONS) onwards.
+    /// A split moved a requested or expected slot to another shard. No effect.
     #[error("shard {shard} was split, and its slot range has changed")]
     Split {
         /// The shard.
@@ -169,7 +189,7 @@ pub struct RowView {
     pub frame: Vec<u8>,
 }
 
-/// `POST /rpc/zip-state`: reads a ZIP's totals, for example to validate a cached copy.
+/// `POST /rpc/zip-eras`: reads a ZIP's totals, for example to validate a cached copy.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub struct ReadZipState {
     /// The shard of the ZIP.
@@ -210,7 +230,7 @@ pub struct Filter {
     pub property_type: Option<String>,
 }
 
-/// `POST /rpc/scan`: every live listing of a ZIP in id order, from one snapshot, streamed.
+/// What a [`scan::Rescan`] reads: every live listing of a ZIP in id order, from one snapshot.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Scan {
     /// The shard of the ZIP.
@@ -473,4 +493,20 @@ pub struct ReplicaStatus {
     pub fault: Option<String>,
     /// The applied index and the hash of the replicated state at that index, if requested.
     pub content: Option<(u64, u128)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    #[test]
+    fn consistencies_keep_their_numbers() {
+        for (consistency, number) in [(Consistency::Linearizable, 0_u8), (Consistency::Applied, 2)]
+        {
+            assert_eq!(codec::encode(&consistency), codec::encode(&number));
+            assert_eq!(codec::decode(&codec::encode(&number)), Ok(consistency));
+        }
+        assert!(codec::decode::<Consistency>(&codec::encode(&1_u8)).is_err());
+    }
 }

@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-
-use platbook_protocol::level::Level;
 
 use platbook_parser::Parser;
 use platbook_parser::model::Mapping;
@@ -110,7 +107,7 @@ impl App {
         let leaders = Leaders::new(cluster_view.clone(), metrics.clone());
         let dictionaries = Arc::new(Dictionaries::new(leaders.clone()));
         let trainer = Trainer::new(leaders.clone(), dictionaries.clone());
-        let groups = Registry::new(leaders.clone(), cluster_view.clone());
+        let groups = Registry::new(leaders.clone());
         let read_priority =
             ReadPriority::new(std::thread::available_parallelism().map_or(1, usize::from));
         let Limits { sent_ahead_ms_max, cache_bytes_max, cache_entry_bytes_max, .. } = limits;
@@ -175,28 +172,9 @@ impl App {
         let formed = tokio::time::timeout_at(deadline, self.cluster_view.formed()).await;
         let unavailable = || Failure::Unavailable {
             shard: ShardId::SYSTEM,
-            reason: "no storage node has returned a shard map".into(),
+            reason: self.cluster_view.why_no_map().into(),
         };
         formed.ok().and_then(|()| self.cluster_view.map()).ok_or_else(unavailable)
-    }
-
-    /// Like [`App::shard_map`], but looks for a newer map if this one is below `level`. The upgrade
-    /// may have finished a moment ago, possibly through another router.
-    pub(crate) async fn shard_map_for(
-        &self,
-        level: Level,
-        deadline: Instant,
-    ) -> Result<Arc<ShardMap>, Failure> {
-        const WAIT_MAX: Duration = Duration::from_secs(2);
-        let map = self.shard_map(deadline).await?;
-        if map.level >= level {
-            return Ok(map);
-        }
-        self.cluster_view.mark_outdated();
-        let wait = WAIT_MAX.min(deadline.saturating_duration_since(Instant::now()) / 2);
-        // A timeout means that the map is current, and the caller reports its level.
-        let _ = tokio::time::timeout(wait, self.cluster_view.reached(map.epoch + 1)).await;
-        self.shard_map(deadline).await
     }
 
     /// Returns the cluster time, waiting until `deadline` if no node has told it yet.

@@ -120,10 +120,9 @@ pub(crate) fn object(body: &[u8]) -> Result<Vec<(String, String)>, ApiError> {
 /// Parses the `consistency` parameter.
 pub(crate) fn consistency(text: Option<&str>) -> Result<Consistency, ApiError> {
     match text {
-        // `lease` is kept for compatibility. In the first release it was faster but weaker.
-        None | Some("linearizable" | "lease") => Ok(Consistency::Linearizable),
+        None | Some("linearizable") => Ok(Consistency::Linearizable),
         Some(other) => {
-            let detail = format!("consistency `{other}` is neither `linearizable` nor `lease`");
+            let detail = format!("unknown consistency `{other}`: every read is `linearizable`");
             Err(ApiError::new(Code::BadQuery, detail))
         }
     }

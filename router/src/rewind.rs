@@ -24,7 +24,6 @@ use platbook_protocol::history::calls::{
     CheckHistory, CheckSystemHistory, DeclareRewind, HistoryEnd,
 };
 use platbook_protocol::history::marks::{Marks, marks_of};
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Token;
@@ -70,16 +69,13 @@ impl Witness {
     /// Services ask for it to learn why their group has disappeared.
     pub(crate) async fn incarnation(&self, map: &ShardMap) -> u64 {
         let view = self.leaders.cluster_view();
-        if map.level >= Level::ERAS {
-            let encode =
-                |deadline_ms| codec::encode(&RestorePoint { deadline_ms, put: None }).into();
-            let deadline = Instant::now() + TIMEOUT;
-            let stored = self.leaders.read(ShardId::SYSTEM, "restore-point", deadline, encode);
-            let (stored, ()): (Result<(ShardMap, Option<String>), _>, ()) =
-                tokio::join!(stored, self.check());
-            if let Ok((stored, _)) = stored {
-                view.adopt(stored, None);
-            }
+        let encode = |deadline_ms| codec::encode(&RestorePoint { deadline_ms, put: None }).into();
+        let deadline = Instant::now() + TIMEOUT;
+        let stored = self.leaders.read(ShardId::SYSTEM, "restore-point", deadline, encode);
+        let (stored, ()): (Result<(ShardMap, Option<String>), _>, ()) =
+            tokio::join!(stored, self.check());
+        if let Ok((stored, _)) = stored {
+            view.adopt(stored, None);
         }
         view.map().map_or(map.incarnation, |current| current.incarnation)
     }
@@ -87,7 +83,7 @@ impl Witness {
     /// Declares a rewind if a leader lacks something that this router has seen.
     async fn check(&self) {
         let view = self.leaders.cluster_view();
-        let Some(map) = view.map().filter(|map| map.level >= Level::ERAS) else { return };
+        let Some(map) = view.map() else { return };
         let reports = self.survey(&map).await;
         let idle = unchanged(&map, &reports, |id| self.seen(&map, id), |id| view.leader(id));
         let deadline = Instant::now() + TIMEOUT;
@@ -103,9 +99,6 @@ impl Witness {
 
     /// Returns the ends of the replicas on every node that responds in time.
     async fn survey(&self, map: &ShardMap) -> Vec<(NodeId, HistoryEnd)> {
-        if map.level < Level::BUNDLES {
-            return Vec::new();
-        }
         let deadline = Instant::now() + SURVEY_TIMEOUT;
         let ask = |node: NodeId| async move {
             let link = self.leaders.cluster_view().link(node)?;
@@ -396,8 +389,7 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
             let node = Node { id: NodeId(1), address: address.clone(), zone: String::new() };
-            let map =
-                ShardMap { level: Level::ERAS, ..ShardMap::initial(ClusterId(1), vec![node], 1) };
+            let map = ShardMap::initial(ClusterId(1), vec![node], 1);
             let (sender, calls) = mpsc::channel(1);
             let local = LocalNode { address, calls: LocalCalls::default() };
             local.calls.serve(Arc::new(Leader(sender)));

@@ -9,6 +9,7 @@ use platbook_chaos_tests::changes::check::StreamCheck;
 use platbook_chaos_tests::operator::oracle;
 use platbook_chaos_tests::ordering::{self, Workloads};
 use platbook_chaos_tests::redelivery::compare_rows;
+use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::rpc::{GetStatus, NodeStatus, RpcError};
 use platbook_protocol::{ShardId, codec};
 use tokio::time::sleep;
@@ -40,6 +41,8 @@ pub(crate) struct Audit {
     pub(crate) ordering: Rc<Workloads>,
     pub(crate) routers: SimulatedRouters,
     pub(crate) corrections: Option<Rc<Corrections>>,
+    /// The ZIPs that were written at an old format level.
+    pub(crate) old_zips: &'static [&'static str],
 }
 
 type Listings = BTreeMap<(String, String), String>;
@@ -67,6 +70,9 @@ impl Audit {
             self.one_row_at_most(&mut http, &id, &zips, &mut found).await?;
         }
         for zip in [&ARCHIVE_ZIP.to_string(), BULKY_ZIP] {
+            gather(&mut found, zip, &list(&mut http, zip).await?)?;
+        }
+        for zip in self.old_zips {
             gather(&mut found, zip, &list(&mut http, zip).await?)?;
         }
         self.registers.verify();
@@ -122,8 +128,8 @@ impl Audit {
         for node in self.machines.members().into_iter().map(|at| at + 1) {
             let mut http = Http::to(node_address(&format!("node{node}")));
             let ask = codec::encode(&GetStatus { with_hashes: true });
-            let version = codec::PROTOCOL_VERSION.to_string();
-            let headers = [("platbook-protocol", version.as_str())];
+            let levels = Levels::SPOKEN.to_string();
+            let headers = [(LEVELS_HEADER, levels.as_str())];
             let response =
                 http.call(Method::POST, "/rpc/status", &headers, ask, REQUEST_TIMEOUT).await?;
             let status: Result<NodeStatus, RpcError> =

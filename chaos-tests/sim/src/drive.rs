@@ -12,13 +12,14 @@ use turmoil::{Builder, Sim};
 
 use crate::audit::Audit;
 use crate::clients::Clients;
-use crate::faults::Injector;
+use crate::faults::{Fault, Injector};
 use crate::incidents::{Administrator, Incident};
 use crate::machines::{Machines, router_address};
 use crate::plan::Plan;
 use crate::promise::Monitor;
 use crate::recorder::Recorder;
 use crate::trace_event::TraceEvent;
+use crate::upgrade::{self, OldCluster};
 use crate::work::Phase;
 use crate::work::clocks::Corrections;
 use crate::work::feed::{self, Feed};
@@ -35,6 +36,8 @@ const FINISHES_WITHIN_MS: u64 = 60_000;
 const AUDIT_WITHIN_MS: u64 = 120_000;
 /// Each step of a scenario has a shorter timeout of its own.
 const SCENARIO_WITHIN_MS: u64 = 900_000;
+/// The number of faults while an old format level is raised.
+const UPGRADE_FAULTS: u32 = 4;
 /// A deleted copy does not come back, so the stores need not be read in every step.
 const COPIES_CHECKED_EVERY_MS: u64 = 100;
 /// Keeps the ordering workloads from dominating the cost of a run.
@@ -80,7 +83,7 @@ pub(crate) fn run(plan: &Plan, root: &Path, trace: Option<File>) -> Outcome {
     let mut responded = 0;
     if plan.rewinds() {
         run.rewind();
-    } else {
+    } else if run.upgrade().is_some() {
         let work = Work::start(&run.clients, plan, &recorder);
         run.all(&work);
         responded = work.registers.responded.get();
@@ -165,6 +168,36 @@ impl Run<'_> {
         self.redeliver()
     }
 
+    /// Raises the cluster under faults, if it begins at an old format level.
+    fn upgrade(&mut self) -> Option<()> {
+        if self.plan.old_level.is_none() {
+            return Some(());
+        }
+        let (seed, machines) = (self.plan.seed, self.machines.clone());
+        let upgraded = Rc::new(Cell::new(None));
+        let filled = upgraded.clone();
+        let is_done = self.start(async move {
+            filled.set(Some(OldCluster::fill_and_upgrade(seed, machines).await));
+            Ok(())
+        });
+        self.until("the old cluster is filled", SCENARIO_WITHIN_MS, || is_done.get())?;
+        let can_happen = |fault: &Fault| self.plan.nodes > 1 || !fault.needs_peers();
+        let faults: Vec<Fault> = upgrade::FAULTS.into_iter().filter(can_happen).collect();
+        // The raise follows the first election, so the faults come about that often.
+        for _ in 0..UPGRADE_FAULTS {
+            let next = world::now_ms() + self.injector.pause_ms(2 * self.plan.election_ms);
+            while world::now_ms() < next {
+                self.step()?;
+            }
+            self.injector.inject(&mut self.sim, &self.machines, &faults);
+        }
+        self.injector.heal(&mut self.sim, &self.machines);
+        self.machines.disturbed_ms.set(world::now_ms());
+        let (cluster, recorder) = (upgraded.take()?, self.recorder.clone());
+        let is_done = self.start(async move { cluster.check_raised(&recorder).await });
+        self.until("a majority raises the level", FORMS_WITHIN_MS, || is_done.get())
+    }
+
     fn all(&mut self, work: &Work) -> Option<()> {
         let Work { registers, feed, phase, .. } = work;
         self.clients.start(Monitor::new(self.plan, &self.recorder).watch());
@@ -239,6 +272,7 @@ impl Run<'_> {
             ordering: work.ordering.clone(),
             routers: work.routers.clone(),
             corrections: work.corrections.clone(),
+            old_zips: if self.plan.old_level.is_some() { &upgrade::OLD_ZIPS } else { &[] },
         };
         let is_done = self.start(audit.run());
         self.until("the final checks complete", AUDIT_WITHIN_MS, || is_done.get())

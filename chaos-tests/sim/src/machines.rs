@@ -12,6 +12,7 @@ use platbook_chaos_tests::operator::Chance;
 use platbook_engine::log::faults::{Faults, FaultyFiles};
 use platbook_node::{Environment, NodeConfig, NodeError, Simulated, Tuning};
 use platbook_protocol::NodeId;
+use platbook_protocol::level::Levels;
 use platbook_server::Clock;
 use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
@@ -22,7 +23,7 @@ use crate::plan::Plan;
 use crate::recorder::Recorder;
 use crate::starvation::Timers;
 use crate::trace_event::TraceEvent;
-use crate::{story, world};
+use crate::{story, upgrade, world};
 
 const NODE_PORT: u16 = 7001;
 const ROUTER_PORT: u16 = 8080;
@@ -63,6 +64,8 @@ pub(crate) struct Machine {
     /// False for a spare machine and for a removed node.
     pub(crate) is_member: bool,
     was_wiped: bool,
+    /// The format levels that the installed release speaks.
+    pub(crate) levels: Levels,
 }
 
 /// What a scenario asks of a machine. The injector does it between two steps.
@@ -129,6 +132,10 @@ impl Machines {
                     order: None,
                     is_member: id <= plan.nodes,
                     was_wiped: false,
+                    levels: match plan.old_level {
+                        Some(level) if id <= plan.nodes => upgrade::levels_up_to(level),
+                        Some(_) | None => Levels::SPOKEN,
+                    },
                 };
                 machine.files.set_faults(Faults { sync_delay, ..Faults::default() });
                 Rc::new(RefCell::new(machine))
@@ -297,7 +304,7 @@ fn host_node(sim: &mut Sim<'_>, machine: Rc<RefCell<Machine>>, plan: Plan, recor
             config(&plan, &machine)
         };
         let environment = environment(&plan, &machine.borrow(), &recorder);
-        let tuning = tuning(&plan);
+        let tuning = tuning(&plan, &machine.borrow());
         async move {
             tokio::task::spawn_local(machine.borrow().timers.clone().run());
             let stop = machine.borrow().stop.clone();
@@ -320,8 +327,9 @@ fn on_exit(machine: &mut Machine, ended: Result<(), NodeError>, recorder: &Recor
     }
 }
 
-fn tuning(plan: &Plan) -> Tuning {
+fn tuning(plan: &Plan, machine: &Machine) -> Tuning {
     let mut tuning = Tuning::default();
+    tuning.levels = machine.levels;
     tuning.comparison_interval = Duration::from_millis(plan.limits.comparison_ms);
     tuning.planner_interval = Duration::from_millis(plan.limits.planner_ms);
     tuning.lag_max = Duration::from_millis(plan.limits.lag_ms);

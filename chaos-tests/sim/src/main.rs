@@ -4,7 +4,8 @@
 //! behaviour of the network, [`machines`] and each [`disk`], so any failure can be replayed.
 //! [`drive`] injects [`faults`] while the workloads in [`work`] run. The [`recorder`] checks every
 //! [`trace_event`] against the [`invariants`], and [`audit`] checks the final state. [`swarm`] runs
-//! many seeds in parallel. Some seeds run the scenario in [`rewind`] instead.
+//! many seeds in parallel. Some seeds run the scenario in [`rewind`] instead, and some begin with
+//! an [`upgrade`].
 //!
 //! [`incidents`] wipe, damage and replace nodes. [`promise`] checks each claim of health against
 //! the replicas' true [`progress`], and [`copies`] checks that repairs keep a correct copy. A
@@ -30,6 +31,7 @@ mod starvation;
 mod story;
 mod swarm;
 mod trace_event;
+mod upgrade;
 mod watchdog;
 mod work;
 mod world;

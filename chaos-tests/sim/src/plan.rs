@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use platbook_chaos_tests::operator::Chance;
+use platbook_protocol::level::{Level, Levels};
 
 use crate::faults::Fault;
 use crate::incidents::Incident;
@@ -13,6 +14,8 @@ const REWIND_EVERY: u64 = 20;
 /// One seed in this many has more replicas on a node than the planner would place there.
 const CROWDED_EVERY: u64 = 100;
 const CROWDED_SHARDS: u32 = 50;
+/// One seed in this many begins at an old format level.
+const UPGRADE_EVERY: u64 = 8;
 /// The share of the clusters with several nodes that have incidents.
 const INCIDENTS_PER_MILLE: u64 = 450;
 
@@ -55,6 +58,8 @@ pub(crate) struct Plan {
     /// The incidents, in order.
     pub(crate) incidents: Vec<Incident>,
     pub(crate) limits: Limits,
+    /// The format level at which the cluster begins, if it has to be raised.
+    pub(crate) old_level: Option<Level>,
 }
 
 /// The nodes' timers and rates, scaled so that a run of seconds crosses them.
@@ -120,6 +125,7 @@ impl Plan {
             has_moves: nodes > 1 && Chance::new(seed, "moves").below(2) == 0,
             incidents: Vec::new(),
             limits: Limits::of(seed),
+            old_level: old_level(seed),
         };
         plan.log_bytes_max = plan.log_bytes_max.max(2 * u64::from(plan.segment_bytes));
         let rewinds = seed % REWIND_EVERY == REWIND_EVERY - 1;
@@ -174,6 +180,7 @@ impl Plan {
             // With more nodes, a majority of the disks is not a majority of every shard.
             self.nodes = self.nodes.min(3);
             self.faults = vec![Fault::Rewind];
+            self.old_level = None;
         }
         if self.incidents.contains(&Incident::Redelivery) {
             // Within one shard, each replica would write the rows by its own decision.
@@ -194,6 +201,13 @@ impl Plan {
         }
         self
     }
+}
+
+/// Takes the old levels in turn, so that a short range of seeds has them all.
+fn old_level(seed: u64) -> Option<Level> {
+    let levels = u64::from(Levels::SPOKEN.oldest.0 - Level::FIRST.0);
+    let level = Level(Level::FIRST.0 + (seed / UPGRADE_EVERY % levels) as u32);
+    (seed % UPGRADE_EVERY == 5).then_some(level)
 }
 
 /// Chooses the enabled faults. A quarter of all runs have none. The rest use a random subset, so
@@ -236,6 +250,9 @@ mod tests {
         assert_eq!(drawn, Fault::ALL.into_iter().chain([Fault::Rewind]).collect());
         let drawn: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.incidents).collect();
         assert_eq!(drawn, Incident::value_variants().iter().collect());
+        let levels: BTreeSet<u32> =
+            plans.iter().filter_map(|plan| Some(plan.old_level?.0)).collect();
+        assert_eq!(levels, (1..8).collect());
         let shapes: BTreeSet<u64> = plans.iter().map(|plan| plan.nodes).collect();
         assert_eq!(shapes, BTreeSet::from([1, 3, 5]));
     }

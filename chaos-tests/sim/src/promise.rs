@@ -32,7 +32,7 @@ pub(crate) fn lag_ms_max(plan: &Plan) -> u64 {
 }
 
 pub(crate) fn is_healthy(status: &ClusterStatus) -> bool {
-    status.health.as_deref() == Some("healthy")
+    status.health == "healthy"
 }
 
 /// Reads the cluster's status, and checks every claim of health against the trace.

@@ -196,7 +196,7 @@ impl<R: Routers> Store<R> {
                 }
                 hashes.iter().all(|hash| *hash == hashes[0]).then_some(())?;
             }
-            (status.health.as_deref() == Some("healthy")).then_some(status.incarnation)
+            (status.health == "healthy").then_some(status.incarnation)
         };
         self.until(&get("/v1/cluster?hashes=true"), converged).await
     }

@@ -26,7 +26,7 @@ pub enum LayoutError {
         known: u8,
     },
     /// The format level is not supported by this release.
-    #[error("format level {found}; this release reads {}", Levels::OWN)]
+    #[error("format level {found}; this release reads {}", Levels::READ)]
     Level {
         /// Level found.
         found: Level,

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use platbook_protocol::command::{Command, Operation, Submission};
-use platbook_protocol::level::Level;
 use platbook_protocol::register::Message;
 use platbook_protocol::{Slot, SlotRange};
 use tokio::runtime::Handle;
 
+use super::apply::rules::Rules;
 use super::db::Db;
 use super::key::Key;
 use super::working_set::{CellId, WorkingSet};
@@ -104,7 +104,8 @@ fn keys_of(entries: &[Entry], reach: Reach, with_suspects: bool) -> Vec<Key<'_>>
     let mut keys = Vec::new();
     for payload in payloads(entries) {
         let Ok(Some((header, operations))) = Command::decode_batch(payload) else { continue };
-        let row = if header.level >= Level::ROW_METADATA { Key::RowMetadata } else { Key::Row };
+        let row =
+            if Rules::of(header.level).adds_row_metadata { Key::RowMetadata } else { Key::Row };
         for op in operations.flatten() {
             match op {
                 Operation::Admit(Submission { id, .. })

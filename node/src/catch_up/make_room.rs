@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, Shard, ShardMap};
 use platbook_protocol::replication::{NodeProgress, ReplicaState, Voting, assess_replicas};
 use platbook_protocol::rpc::RpcError;
@@ -126,9 +125,6 @@ async fn give_up_copy(node: &Node, group: &RaftGroup) -> Result<(), String> {
     let replica = group.replica();
     if map.node_of(shard, replica).is_none() || map.transitions.leaving.contains(&replica) {
         return Ok(());
-    }
-    if map.level < Level::TRANSITIONS {
-        return Err("format level 1 cannot record a replacement".into());
     }
     let witnesses = find_witnesses(node, &map, group).await?;
     let verified = tokio::time::timeout(VERIFY_TIMEOUT, verify(node, &witnesses)).await;

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use platbook_engine::store::{DueComparison, MayWait};
 use platbook_protocol::agreement::calls::ComparisonCursor;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::repair::RepairBug;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, Slot};
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::state;
 use crate::node::Node;
@@ -34,11 +33,7 @@ const PAUSE_FACTOR: u32 = 3;
 /// have it.
 pub(super) async fn order(node: &Node, ordered: &mut BTreeSet<ShardId>) -> bool {
     let Ok(map) = map_changes::newest(node).await else { return false };
-    if map.level < Level::AGREEMENT || RepairBug::RowsUncompared.is_planted_for_test() {
-        warn!(
-            "rows that a damaged leader has written cannot be found at this format level: finish \
-             the upgrade, and run `platbook cluster verify`"
-        );
+    if RepairBug::RowsUncompared.is_planted_for_test() {
         return true;
     }
     // Any replica's client reaches every shard.

@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     Transfer = 5,
     /// A batch of leadership queries for any number of shards.
     Confirm = 6,
-    /// The heartbeats of any number of quiet groups, from format level 7.
+    /// The heartbeats of any number of quiet groups.
     Beats = 7,
     /// The response to a request.
     Answer = 16,

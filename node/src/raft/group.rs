@@ -275,7 +275,7 @@ impl RaftGroup {
     pub(crate) async fn barrier(&self, consistency: Consistency) -> Result<(), RpcError> {
         self.check_trusted()?;
         let needs_leader_only = match consistency {
-            Consistency::Linearizable | Consistency::Lease => Bug::StaleRead.is_planted_for_test(),
+            Consistency::Linearizable => Bug::StaleRead.is_planted_for_test(),
             Consistency::Applied => true,
         };
         let may_respond = match needs_leader_only {

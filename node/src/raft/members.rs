@@ -135,20 +135,4 @@ impl RaftGroup {
     fn has_applied_own_term(&self) -> bool {
         self.store.applied().position.map(|applied| applied.term) >= self.voted_term()
     }
-
-    /// Waits until `other` has everything that the log holds at the time of the call.
-    pub(crate) async fn await_caught_up(&self, other: ReplicaId) -> Result<(), RpcError> {
-        let mut metrics = self.raft.metrics();
-        let target = metrics.borrow_watched().last_log_index.unwrap_or(0);
-        loop {
-            let matched = match &metrics.borrow_watched().replication {
-                None => return Err(self.not_leader(None)),
-                Some(replication) => replication.get(&other).cloned().flatten(),
-            };
-            if matched.is_some_and(|id| id.index >= target) {
-                return Ok(());
-            }
-            metrics.changed().await.map_err(|_| self.unavailable("the group stopped".into()))?;
-        }
-    }
 }

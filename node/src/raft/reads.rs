@@ -24,7 +24,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
 use platbook_protocol::ReplicaId;
-use platbook_protocol::level::Level;
 use platbook_protocol::planted::serving::ServingBug;
 use platbook_protocol::rpc::RpcError;
 use tokio::sync::mpsc;
@@ -122,14 +121,11 @@ impl RaftGroup {
     fn has_lease(&self) -> bool {
         // Read the clock first, so that the checks below see any vote cast before that time.
         let now = self.lease.now();
-        let view = self.peers.cluster_view();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let term = metrics.current_term;
         let voters = metrics.membership_config.membership().get_joint_config();
-        let holds = self.lease.holds(now, term, self.replica, voters)
-            && self.leads(&metrics)
-            && view.map().is_some_and(|map| map.level >= Level::LEASES);
+        let holds = self.lease.holds(now, term, self.replica, voters) && self.leads(&metrics);
         if holds {
             self.observer.trusts_lease(term);
         }

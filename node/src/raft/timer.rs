@@ -11,7 +11,6 @@ use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use openraft_rt_tokio::TokioInstant as Instant;
-use platbook_protocol::level::Level;
 use platbook_protocol::{NodeId, ReplicaId, ShardId, codec};
 use tracing::debug;
 
@@ -32,11 +31,8 @@ struct PendingBeat {
     liveness: Liveness,
 }
 
-/// The beats of one heartbeat interval.
-struct Round {
-    allows_beats: bool,
-    beats: BTreeMap<NodeId, Vec<PendingBeat>>,
-}
+/// The beats of one heartbeat interval, by their receiver.
+type Round = BTreeMap<NodeId, Vec<PendingBeat>>;
 
 /// Drives the groups until the task is cancelled. It never waits for a group or a peer.
 pub(crate) async fn run(groups: RaftGroups, peers: Peers, timing: Timing) {
@@ -46,8 +42,7 @@ pub(crate) async fn run(groups: RaftGroups, peers: Peers, timing: Timing) {
         let now = Instant::now();
         let mut round = (now >= round_at).then(|| {
             round_at = now + interval;
-            let level = peers.cluster_view().map().map(|map| map.level);
-            Round { allows_beats: level >= Some(Level::BEATS), beats: BTreeMap::new() }
+            Round::new()
         });
         let mut wake_at = round_at;
         groups.for_each(|group| {
@@ -56,7 +51,7 @@ pub(crate) async fn run(groups: RaftGroups, peers: Peers, timing: Timing) {
                 wake_at = wake_at.min(due.max(now + interval / 5));
             }
         });
-        for (node, beats) in round.into_iter().flat_map(|round| round.beats) {
+        for (node, beats) in round.into_iter().flatten() {
             tokio::spawn(send(peers.link(node), beats, now, timing.raft_lease()));
         }
         tokio::time::sleep(wake_at - Instant::now()).await;
@@ -98,12 +93,11 @@ impl RaftGroup {
         if metrics.membership_config.membership().nodes().all(|(id, _)| *id == self.replica) {
             return true;
         }
-        let beats = round.allows_beats.then(|| self.beats(metrics, now));
-        let Some(beats) = beats.flatten() else { return false };
+        let Some(beats) = self.beats(metrics, now) else { return false };
         let sent = self.lease.now();
         for (node, beat) in beats {
             let (lease, liveness) = (self.lease.clone(), self.liveness.clone());
-            round.beats.entry(node).or_default().push(PendingBeat { beat, sent, lease, liveness });
+            round.entry(node).or_default().push(PendingBeat { beat, sent, lease, liveness });
         }
         !self.liveness.contacts().take_refusal()
     }

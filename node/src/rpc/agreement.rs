@@ -4,15 +4,13 @@ use bytes::Bytes;
 use platbook_protocol::agreement::calls::{
     CompareRows, ComparedRows, DOUBTS_MAX, Difference, RealignListings,
 };
+use platbook_protocol::codec;
 use platbook_protocol::id::check_listing_id;
-use platbook_protocol::level::Level;
 use platbook_protocol::rpc::RpcError;
-use platbook_protocol::{ShardId, codec};
 
 use super::data::shard_of;
 use super::service::{bad_request, deadline};
 use crate::node::Node;
-use crate::shard::Shard;
 
 pub(super) async fn realign(node: &Node, body: Bytes) -> Result<Vec<Difference>, RpcError> {
     let RealignListings { shard, deadline_ms, is_dry_run, listings } =
@@ -21,20 +19,11 @@ pub(super) async fn realign(node: &Node, body: Bytes) -> Result<Vec<Difference>,
         let reason = format!("a request must name at most {DOUBTS_MAX} valid listing IDs");
         return Err(RpcError::BadRequest { reason });
     }
-    upgraded(node, shard)?.realign(listings, is_dry_run, deadline(deadline_ms)).await
+    shard_of(node, shard)?.realign(listings, is_dry_run, deadline(deadline_ms)).await
 }
 
 pub(super) async fn compare_rows(node: &Node, body: Bytes) -> Result<ComparedRows, RpcError> {
     let CompareRows { shard, deadline_ms, is_dry_run, cursor } =
         codec::decode(&body).map_err(bad_request)?;
-    upgraded(node, shard)?.compare_rows(cursor, is_dry_run, deadline(deadline_ms)).await
-}
-
-fn upgraded(node: &Node, shard: ShardId) -> Result<Shard, RpcError> {
-    // The caller may have learned of the upgrade before this node.
-    if node.cluster_view().map().is_none_or(|map| map.level < Level::AGREEMENT) {
-        let reason = format!("comparing rows requires format level {}", Level::AGREEMENT);
-        return Err(RpcError::Unavailable { shard, reason });
-    }
-    shard_of(node, shard)
+    shard_of(node, shard)?.compare_rows(cursor, is_dry_run, deadline(deadline_ms)).await
 }

@@ -8,7 +8,6 @@ use platbook_protocol::checkpoint::{
 };
 use platbook_protocol::command::SystemOperation;
 use platbook_protocol::group::is_name;
-use platbook_protocol::level::Level;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};
 
@@ -24,15 +23,6 @@ pub(super) async fn change(node: &Node, body: Bytes) -> Result<Option<u64>, RpcE
         return Err(RpcError::BadRequest { reason: "invalid checkpoint name or size".into() });
     }
     let shard = shard_of(node, ShardId::SYSTEM)?;
-    if node.cluster_view().map().is_none_or(|map| map.level < Level::CHECKPOINTS) {
-        // The router may have learned the new level before this node.
-        shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
-        let map = read(&shard, |shard| shard.store().map()).await?;
-        if map.is_none_or(|map| map.level < Level::CHECKPOINTS) {
-            let reason = format!("checkpoints require format level {}", Level::CHECKPOINTS);
-            return Err(RpcError::BadRequest { reason });
-        }
-    }
     let timeout = Duration::from_millis(u64::from(deadline_ms));
     let name = change.name.clone();
     shard.propose_system(SystemOperation::ChangeCheckpoint(change), timeout).await?;

@@ -8,14 +8,12 @@ use platbook_engine::follow::Backlog;
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::command::SystemOperation;
 use platbook_protocol::group::calls::{
-    ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
+    ChangeAt, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
 };
 use platbook_protocol::group::codec::OWNER_PARAMETER;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, is_identity};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome, is_name};
-use platbook_protocol::level::Level;
-use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::CURSOR_BYTES_MAX;
 use platbook_protocol::{Seq, ShardId, codec};
@@ -28,32 +26,11 @@ use crate::node::Node;
 /// Size allowance for the other request fields: the group name, the deadline and the requester.
 const REST_BYTES: usize = 1 << 10;
 
-pub(super) async fn change_group(node: &Arc<Node>, body: Bytes) -> Result<GroupOutcome, RpcError> {
-    check_size(&body)?;
-    let ChangeGroup { deadline_ms, name, change } = codec::decode(&body).map_err(bad_request)?;
-    check(&name, &change)?;
-    let shard = shard_of(node, ShardId::SYSTEM)?;
-    let command =
-        SystemOperation::ChangeGroup { name: name.clone(), now: shard.time().await?, change };
-    let timeout = Duration::from_millis(u64::from(deadline_ms));
-    let outcome = outcome(shard.propose_system(command, timeout).await?)?;
-    Ok(sessions::end_future(&shard, &name, outcome).await)
-}
-
 pub(super) async fn request(node: &Arc<Node>, body: Bytes) -> Result<GroupOutcome, RpcError> {
     check_size(&body)?;
     let RequestGroup { deadline_ms, name, request } = codec::decode(&body).map_err(bad_request)?;
     check_request(&name, &request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
-    let has_owners = |map: &ShardMap| map.level >= Level::GROUP_OWNERS;
-    if !node.cluster_view().map().is_some_and(|map| has_owners(&map)) {
-        // The router may have learned the new level before this node.
-        shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
-        if !read(&shard, |shard| shard.store().map()).await?.is_some_and(|map| has_owners(&map)) {
-            let reason = "group owners require format level 5".into();
-            return Err(RpcError::BadRequest { reason });
-        }
-    }
     let command =
         SystemOperation::RequestGroup { name: name.clone(), now: shard.time().await?, request };
     let timeout = Duration::from_millis(u64::from(deadline_ms));

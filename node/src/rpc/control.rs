@@ -18,7 +18,7 @@ use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::data::{read, shard_of};
+use super::data::{read, replica_of, shard_of};
 use super::service::bad_request;
 use crate::node::Node;
 use crate::raft::{RaftGroup, Role};
@@ -97,7 +97,7 @@ pub(super) async fn put_map(node: &Arc<Node>, body: Bytes) -> Result<MapPut, Rpc
 
 pub(super) async fn raise_level(node: &Arc<Node>, body: Bytes) -> Result<MapPut, RpcError> {
     let RaiseLevel { expected_epoch, level } = codec::decode(&body).map_err(bad_request)?;
-    if !Levels::OWN.contains(level) {
+    if !node.cluster_view().levels().contains(level) {
         return Err(RpcError::BadRequest { reason: format!("unsupported format level {level}") });
     }
     edit_map(node, expected_epoch, |map| ShardMap { level, ..map }).await
@@ -197,9 +197,9 @@ pub(super) async fn form(node: &Arc<Node>, body: Bytes) -> Result<(), RpcError> 
     })
 }
 
-pub(super) fn levels(body: Bytes) -> Result<Levels, RpcError> {
+pub(super) fn levels(node: &Node, body: Bytes) -> Result<Levels, RpcError> {
     codec::decode::<GetLevels>(&body).map_err(bad_request)?;
-    Ok(Levels::OWN)
+    Ok(node.cluster_view().levels())
 }
 
 pub(super) fn resources(node: &Node, body: Bytes) -> Result<Resources, RpcError> {
@@ -209,8 +209,9 @@ pub(super) fn resources(node: &Node, body: Bytes) -> Result<Resources, RpcError>
 
 pub(super) async fn prepare_level(node: &Arc<Node>, body: Bytes) -> Result<(), RpcError> {
     let PrepareLevel { level } = codec::decode(&body).map_err(bad_request)?;
-    if !Levels::OWN.contains(level) {
-        let reason = format!("this node reads format level {}, not {level}", Levels::OWN);
+    let spoken = node.cluster_view().levels();
+    if !spoken.contains(level) {
+        let reason = format!("this node speaks format level {spoken}, not {level}");
         return Err(RpcError::BadRequest { reason });
     }
     let own = node.clone();
@@ -283,7 +284,7 @@ async fn replica_status(shard: &Shard, with_hash: bool) -> ReplicaStatus {
 
 pub(super) async fn transfer(node: &Arc<Node>, body: Bytes) -> Result<(), RpcError> {
     let request: Transfer = codec::decode(&body).map_err(bad_request)?;
-    let shard = shard_of(node, request.shard)?;
+    let shard = replica_of(node, request.shard)?;
     let raft_state = shard.group().raft_state();
     if raft_state.role != Role::Leader {
         let leader = raft_state.leader.map(|(_, node)| node);

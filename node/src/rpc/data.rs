@@ -6,7 +6,7 @@ use bytes::Bytes;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::command::{Operation, Operations, Response, level_of_operations};
+use platbook_protocol::command::{Operation, Operations, Response};
 use platbook_protocol::history::calls::{ProposeNamed, ZipEras};
 use platbook_protocol::op::{BATCH_OPS_MAX, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
@@ -32,8 +32,16 @@ const HANDING_OVER: &str = "disk is nearly full: leadership is being handed over
 /// Maximum entries per list response.
 const LIST_ENTRIES_MAX: u32 = 1000;
 
-/// Returns the local replica of a shard, or `WrongShard` if there is none.
+/// Returns the local replica of a shard for a data call. This is the gate that keeps a cluster of
+/// an old format level from being served.
 pub(super) fn shard_of(node: &Node, id: ShardId) -> Result<Shard, RpcError> {
+    node.cluster_view().check_level(id)?;
+    replica_of(node, id)
+}
+
+/// Returns the local replica of a shard, or `WrongShard` if there is none. Only the calls that
+/// protect replication use it directly, because the raise depends on them.
+pub(super) fn replica_of(node: &Node, id: ShardId) -> Result<Shard, RpcError> {
     let epoch = node.cluster_view().map().map_or(0, |map| map.epoch);
     // A fenced replica stays registered, so that it is reported, but must not serve.
     let running = node.shards().get(id).filter(|shard| !shard.stopped().is_cancelled());
@@ -190,11 +198,6 @@ fn check_proposal(node: &Node, request: &Propose<'_>) -> Result<Shard, RpcError>
             false => RpcError::Unavailable { shard: request.shard, reason: HANDING_OVER.into() },
         });
     }
-    let known = node.cluster_view().map().map(|map| map.level);
-    if let Some(level) = level_of_operations(request.ops).filter(|level| known < Some(*level)) {
-        let reason = format!("this node has not learned of format level {level} yet");
-        return Err(RpcError::Unavailable { shard: request.shard, reason });
-    }
     Ok(shard)
 }
 
@@ -255,10 +258,6 @@ pub(super) async fn rows(node: &Arc<Node>, body: Bytes) -> Result<Vec<Option<Row
         request.rows.iter().map(|(zip, id)| (*zip, (*id).to_string())).collect();
     let slot_of = |(zip, _): &(Zip, String)| Slot::of_zip(zip);
     look_up(&shard, keys, slot_of, move |store, (zip, id)| store.row(*zip, id, with_bodies)).await
-}
-
-pub(super) async fn zip_state(node: &Node, body: Bytes) -> Result<ZipState, RpcError> {
-    Ok(zip_eras(node, body).await?.0)
 }
 
 pub(super) async fn zip_eras(node: &Node, body: Bytes) -> Result<(ZipState, ZipEras), RpcError> {

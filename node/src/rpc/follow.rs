@@ -22,9 +22,9 @@ use platbook_engine::follow::{self, CatchUpPlan, Followed, RetainedChanges};
 use platbook_engine::log::SharedLog;
 use platbook_engine::store::{PhaseContent, PhasePosition, PhaseRow, PhaseRows};
 use platbook_protocol::follow::{
-    FOLLOW_ZIPS_MAX, Follow, FollowMessage, FollowStart, NewestChange, push_start,
+    FOLLOW_ZIPS_MAX, Follow, FollowMessage, FollowStart, NewestChange,
 };
-use platbook_protocol::history::calls::{EraStart, FollowEras, push_era};
+use platbook_protocol::history::calls::{EraStart, FollowEras, push_era, push_start};
 use platbook_protocol::history::{Era, Point};
 use platbook_protocol::late::Origin;
 use platbook_protocol::late::stream::{LateEvent, Note, push_noted_message};
@@ -62,32 +62,6 @@ pub(super) async fn newest_change(node: &Arc<Node>, body: Bytes) -> Result<Seq, 
     Ok(shard.store().applied().seq)
 }
 
-/// Handles a [`Follow`] request.
-pub(super) async fn follow(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
-    let opened = async {
-        let request: Follow = codec::decode(&body).map_err(bad_request)?;
-        open(node, request).await
-    };
-    let opened = opened.await;
-    let mut first = Vec::new();
-    let reader = match opened {
-        Err(refusal) => {
-            note_bad(node, caller, &refusal);
-            push_start(&Err(refusal), &mut first);
-            None
-        }
-        Ok(Err(start)) => {
-            push_start(&Ok(start), &mut first);
-            None
-        }
-        Ok(Ok(reader)) => {
-            push_start(&Ok(FollowStart::Serving), &mut first);
-            Some(reader)
-        }
-    };
-    stream(first, reader)
-}
-
 /// Handles a [`FollowEras`] request.
 pub(super) async fn follow_eras(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     let (start, reader) = match open_in_era(node, body).await {
@@ -97,8 +71,9 @@ pub(super) async fn follow_eras(node: &Arc<Node>, caller: Caller, body: Bytes) -
             (Err(refusal), None)
         }
     };
-    let start = codec::encode(&start);
-    stream([&(start.len() as u32).to_le_bytes()[..], &start].concat(), reader)
+    let mut first = Vec::new();
+    push_start(&start, &mut first);
+    stream(first, reader)
 }
 
 async fn open_in_era(
@@ -117,7 +92,7 @@ async fn open_in_era(
         }
     }
     let (start, reader) = match open(node, follow).await? {
-        Ok(reader) => (FollowStart::Serving, Some(Reader { names_eras: true, ..reader })),
+        Ok(reader) => (FollowStart::Serving, Some(reader)),
         Err(start) => (start, None),
     };
     Ok((EraStart::Found { start, era: history::eras(&shard)?.current() }, reader))
@@ -165,7 +140,6 @@ async fn open(node: &Arc<Node>, request: Follow) -> Result<Result<Reader, Follow
         rows: None,
         log: node.disk().log.clone(),
         warned: None,
-        names_eras: false,
         era: None,
     };
     let (after, seq, cursor) = match from {
@@ -273,8 +247,6 @@ struct Reader {
     log: SharedLog,
     /// When the last retention warning was sent.
     warned: Option<Instant>,
-    /// Whether the caller understands era messages.
-    names_eras: bool,
     /// The last era that was sent.
     era: Option<Era>,
 }
@@ -298,14 +270,12 @@ impl Reader {
         let mut out = Vec::new();
         let goes_on = stopped.run_until_cancelled(self.fill(&mut out)).await?.ok()?;
         self.shard.group().check_trusted().ok()?;
-        if self.names_eras {
-            // The era is read after the chunk and sent before it, so it covers the whole chunk.
-            let era = history::eras(&self.shard).ok()?.current();
-            if self.era.replace(era) != Some(era) {
-                let chunk = std::mem::take(&mut out);
-                push_era(era, &mut out);
-                out.extend_from_slice(&chunk);
-            }
+        // The era is read after the chunk and sent before it, so it covers the whole chunk.
+        let era = history::eras(&self.shard).ok()?.current();
+        if self.era.replace(era) != Some(era) {
+            let chunk = std::mem::take(&mut out);
+            push_era(era, &mut out);
+            out.extend_from_slice(&chunk);
         }
         Some((out, goes_on.then_some(self)))
     }

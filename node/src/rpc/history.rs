@@ -11,13 +11,12 @@ use platbook_protocol::history::calls::{
     ZipEras,
 };
 use platbook_protocol::history::{Eras, Point};
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError, ZipState};
 use platbook_protocol::{ShardId, codec, slot};
 use tokio::time::Instant;
 
-use super::data::{if_present, read, shard_of};
+use super::data::{if_present, read, replica_of, shard_of};
 use super::service::{bad_request, deadline};
 use crate::lost_history;
 use crate::node::Node;
@@ -105,10 +104,6 @@ pub(super) async fn check_system(node: &Node, body: Bytes) -> Result<bool, RpcEr
 pub(super) async fn declare(node: &Node, body: Bytes) -> Result<ShardMap, RpcError> {
     let declared: DeclareRewind = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
-    if node.cluster_view().map().is_none_or(|map| map.level < Level::ERAS) {
-        let reason = format!("declaring a rewind requires format level {}", Level::ERAS);
-        return Err(RpcError::BadRequest { reason });
-    }
     let SystemAnswer::Map(map) =
         shard.propose_system(SystemOperation::DeclareRewind(declared), DECLARE_TIMEOUT).await?
     else {
@@ -121,13 +116,13 @@ pub(super) async fn declare(node: &Node, body: Bytes) -> Result<ShardMap, RpcErr
 /// Handles a [`GetAppliedHistory`] request.
 pub(super) async fn applied(node: &Node, body: Bytes) -> Result<AppliedHistory, RpcError> {
     let request: GetAppliedHistory = codec::decode(&body).map_err(bad_request)?;
-    let shard = shard_of(node, request.shard)?;
+    let shard = replica_of(node, request.shard)?;
     let described = lost_history::describe(&shard, request).await;
     described.ok_or_else(|| unavailable(&shard, "the replica cannot be read"))
 }
 
 /// Returns what the replica of the requested shard has applied, if it keeps a sum of that.
 pub(super) fn command_sum(node: &Node, body: &[u8]) -> Result<Option<AppliedCommands>, RpcError> {
-    let shard = shard_of(node, codec::decode(body).map_err(bad_request)?)?;
+    let shard = replica_of(node, codec::decode(body).map_err(bad_request)?)?;
     Ok(shard.store().applied_commands())
 }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use platbook_protocol::command::SystemOperation;
-use platbook_protocol::level::Level;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering, SEQUENCED, SETTING};
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};
@@ -19,10 +18,6 @@ pub(super) async fn resolve(node: &Node, body: Bytes) -> Result<Option<String>, 
     // The mode never changes, so any replica that has it may serve it, even without a quorum.
     if let Some(mode) = stored(&shard).await? {
         return Ok(Some(mode));
-    }
-    if node.cluster_view().map().is_none_or(|map| map.level < Level::STORED_ORDERING) {
-        let reason = "the upgrade is not finished".into();
-        return Err(RpcError::Unavailable { shard: ShardId::SYSTEM, reason });
     }
     let deadline = deadline(request.deadline_ms);
     match request.proposed.as_deref() {

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_protocol::command::Response;
-use platbook_protocol::level::Level;
-use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
+use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::time::{ReadTime, TimeAnswer};
 use platbook_protocol::{ShardId, codec};
@@ -52,12 +51,6 @@ pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Response, Rp
     if repairs.len() > REPAIRS_MAX || shard == ShardId::SYSTEM {
         let reason = format!("repairs need a data shard and at most {REPAIRS_MAX} commands");
         return Err(RpcError::BadRequest { reason });
-    }
-    let level = repairs.iter().map(Repair::level).max().unwrap_or(Level::REPAIRS);
-    // The caller may have learned of the upgrade before this node.
-    if node.cluster_view().map().is_none_or(|map| map.level < level) {
-        let reason = format!("repairs require format level {level}");
-        return Err(RpcError::Unavailable { shard, reason });
     }
     let outcomes = shard_of(node, shard)?.repair(repairs, deadline(deadline_ms)).await?;
     Ok(Response::new(outcomes))

@@ -36,18 +36,7 @@ const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// The limit while the node is short of disk space.
 const AGE_MAX_ON_A_FULL_DISK: Duration = Duration::from_secs(10 * 60);
 
-/// Handles a [`Scan`] request by streaming a header, the rows and an end marker.
-pub(super) async fn scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
-    let opened = async {
-        let request: Scan = codec::decode(&body).map_err(bad_request)?;
-        let Scan { zip, after, limit, .. } = request.clone();
-        open_zip(node, request, move |store, keep| store.scan(zip, after.as_deref(), keep, limit))
-            .await
-    };
-    stream(node, caller, opened.await)
-}
-
-/// Handles a [`Rescan`] request.
+/// Handles a [`Rescan`] request by streaming a header, the rows and an end marker.
 pub(super) async fn rescan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     let opened = async {
         let request: Rescan = codec::decode(&body).map_err(bad_request)?;

@@ -124,7 +124,7 @@ impl Service {
 
     async fn call(&self, caller: Caller, path: &str, request: Request<Incoming>) -> RpcResponse {
         let node = &self.node;
-        let levels = levels_of(request.headers()).unwrap_or(Levels::FIRST);
+        let levels = levels_of(request.headers()).unwrap_or(Levels::SPOKEN);
         let span = Span::of_call(RESPONSE, request.headers());
         let name = path.strip_prefix("/rpc/").unwrap_or_default();
         let (body, memory) = match self.read_body(request).await {
@@ -136,11 +136,9 @@ impl Service {
         };
         match name {
             "bundle" => self.bundle(caller, levels, &body, memory).await,
-            "scan" => scan::scan(node, caller, body).await,
             "rescan" => scan::rescan(node, caller, body).await,
             "scan-shard" => scan::scan_shard(node, caller, body).await,
             "resume-scan" => scan::resume_scan(node, caller, body).await,
-            "follow" => follow::follow(node, caller, body).await,
             "follow-eras" => follow::follow_eras(node, caller, body).await,
             _ => match traced(span, name, self.response_to(caller, levels, name, body)).await {
                 Some(response) => bytes(StatusCode::OK, response),
@@ -199,7 +197,6 @@ impl Service {
             "registers" => self.encoded(caller, data::registers(node, body).await),
             "listings" => self.encoded(caller, listings::listings(node, body).await),
             "rows" => self.encoded(caller, data::rows(node, body).await),
-            "zip-state" => self.encoded(caller, data::zip_state(node, body).await),
             "list" => self.encoded(caller, data::list(node, body).await),
             "explain" => self.encoded(caller, look_up(node, body, ShardStore::winners).await),
             "quarantined" => {
@@ -208,7 +205,6 @@ impl Service {
             "ordering-page" => self.encoded(caller, backup::ordering_page(node, body).await),
             "restore-point" => self.encoded(caller, backup::restore_point(node, body).await),
             "newest-change" => self.encoded(caller, follow::newest_change(node, body).await),
-            "change-group" => self.encoded(caller, consumer_groups::change_group(node, body).await),
             "request-group" => self.encoded(caller, consumer_groups::request(node, body).await),
             "groups" => self.encoded(caller, consumer_groups::groups(node, body).await),
             "offsets" => self.encoded(caller, consumer_groups::offsets(node, body).await),
@@ -227,7 +223,7 @@ impl Service {
             "repair" => self.encoded(caller, repair::repair(node, body).await),
             "hello" => self.encoded(caller, control::hello(node, body).await),
             "form" => self.encoded(caller, control::form(node, body).await),
-            "levels" => self.encoded(caller, control::levels(body)),
+            "levels" => self.encoded(caller, control::levels(node, body)),
             "resources" => self.encoded(caller, control::resources(node, body)),
             "prepare-level" => self.encoded(caller, control::prepare_level(node, body).await),
             "raise-level" => self.encoded(caller, control::raise_level(node, body).await),
@@ -314,7 +310,7 @@ impl AnswerCalls for Service {
                 Ok(permit) => permit,
                 Err(refusal) => return Some(service.encoded::<()>(caller, Err(refusal))),
             };
-            traced(span, &name, service.response_to(caller, Levels::OWN, &name, request)).await
+            traced(span, &name, service.response_to(caller, Levels::SPOKEN, &name, request)).await
         })
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn end_future(
         && let Some(member) = future_member(group, now)
     {
         info!(group = name, member, "ending a session that expires in the distant future");
-        match remove(shard, name, group, member, now).await {
+        match remove(shard, name, member, now).await {
             Ok(SystemAnswer::Group(after @ GroupOutcome::Stands(_))) => outcome = after,
             // The caller's own change has succeeded, and the next one repeats this attempt.
             other => {
@@ -51,17 +51,11 @@ fn future_member(group: &ConsumerGroup, now: TimeMs) -> Option<&str> {
 async fn remove(
     shard: &Shard,
     name: &str,
-    group: &ConsumerGroup,
     member: &str,
     now: TimeMs,
 ) -> Result<SystemAnswer, RpcError> {
     let name = name.to_string();
     let change = GroupChange::Leave { member: member.to_string() };
-    // Only an owner proves that the format level permits a command with a requester.
-    if group.owner().is_none() {
-        let command = SystemOperation::ChangeGroup { name, now, change };
-        return shard.propose_system(command, TIMEOUT).await;
-    }
     let requester = Requester { identity: None, rank: Rank::Operator, wants_ownership: false };
     let request = GroupRequest { requester, action: GroupAction::Change(change) };
     shard.propose_system(SystemOperation::RequestGroup { name, now, request }, TIMEOUT).await

@@ -48,7 +48,12 @@ impl ShardClient {
 
     /// Returns the cluster's format level, as far as this node knows it.
     pub(super) fn level(&self) -> Level {
-        self.cluster_view.map().map_or(Level::FIRST, |map| map.level)
+        self.cluster_view.level().unwrap_or(self.cluster_view.levels().oldest)
+    }
+
+    /// Refuses a proposal until the cluster has been [raised](crate::system::upgrade).
+    pub(super) fn check_level(&self, shard: ShardId) -> Result<(), RpcError> {
+        self.cluster_view.check_level(shard)
     }
 
     /// Returns the cluster's incarnation, as far as this node knows it.

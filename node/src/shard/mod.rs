@@ -203,6 +203,7 @@ impl Shard {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Outcome>, RpcError> {
+        self.client.check_level(self.id())?;
         let (response, responded) = oneshot::channel();
         let queued = proposer::Queued::now();
         let proposal = proposer::Proposal { ops, count, deadline, response, queued };
@@ -226,6 +227,7 @@ impl Shard {
         repairs: Vec<Repair>,
         deadline: Instant,
     ) -> Result<Vec<Outcome>, RpcError> {
+        self.client.check_level(self.id())?;
         let payload = Command::Repairs(self.rules.stamp(self.time().await?), repairs).encode();
         let applied = proposer::outcomes_of(self.group.propose(payload).await?, None);
         let reason = "not applied within the deadline".into();

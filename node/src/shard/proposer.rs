@@ -176,26 +176,3 @@ impl Batch {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use platbook_protocol::TimeMs;
-    use platbook_protocol::command::Command;
-    use platbook_protocol::register::Recreate;
-
-    use super::*;
-
-    #[test]
-    fn marker_retention_is_stamped_only_after_the_upgrade_is_finished() {
-        let recreate = Recreate::BothClocks;
-        let stamp = Stamp { clock: TimeMs(1), skew_ms: 2, recreate, tombstone_retention_ms: 3 };
-        for level in (1..=Level::NEWEST.0).map(Level) {
-            let payload = payload(level, stamp, Era(4), &[]);
-            let (header, _) = Command::decode_batch(&payload).unwrap().unwrap();
-            // Level 2 has no kind of entry of its own.
-            assert_eq!(header.level, if level == Level(2) { Level(1) } else { level });
-            assert_eq!(header.marker_retention_ms == 604_800_000, level >= Level(3));
-            assert_eq!(header.era == Era(4), level >= Level(6));
-        }
-    }
-}

@@ -11,7 +11,6 @@ pub(super) mod unconfirmed;
 use std::time::Duration;
 
 use platbook_protocol::command::{Operation, Outcome};
-use platbook_protocol::level::Level;
 use platbook_protocol::rpc::RpcError;
 use tokio::time::Instant;
 use tracing::debug;
@@ -46,7 +45,7 @@ pub(super) async fn run(shard: Shard, client: ShardClient, health: Health) {
         let level = client.level();
         let found = Conditions { level, incarnation: client.incarnation(), retention: retention() };
         if found.is_due(finished, shard.clock().estimate()) {
-            let is_finished = sweep(&shard, level, &health).await;
+            let is_finished = sweep(&shard, &health).await;
             finished = is_finished.then(|| Conditions { retention: retention(), ..found });
         }
         if let Err(error) = consumers::look(&shard, &client, &mut known).await {
@@ -57,16 +56,14 @@ pub(super) async fn run(shard: Shard, client: ShardClient, health: Health) {
 }
 
 /// Collects expired keys and migrates rows. Returns whether no work is left.
-async fn sweep(shard: &Shard, level: Level, health: &Health) -> bool {
+async fn sweep(shard: &Shard, health: &Health) -> bool {
     // A sweep stops counting keys at a row that is not migrated, so another must follow.
     let was_migrated = shard.store().is_migrated().unwrap_or(false);
     let is_collected = collect(shard).await.unwrap_or_else(|error| {
         debug!(shard = %shard.id(), %error, "sweep failed");
         false
     });
-    if level >= Level::ROW_METADATA
-        && let Err(error) = migrate(shard, health).await
-    {
+    if let Err(error) = migrate(shard, health).await {
         debug!(shard = %shard.id(), %error, "row migration failed");
     }
     // Each sweep reports only a page of half-written listings.

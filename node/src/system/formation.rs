@@ -9,10 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{Decode, Encode};
-use http::StatusCode;
 use platbook_protocol::NodeId;
-use platbook_protocol::level::{GetLevels, Level, Levels};
+use platbook_protocol::level::{GetLevels, Levels};
 use platbook_protocol::map::{self, ClusterId, GetResources, Resources, ShardMap};
 use platbook_protocol::placement::Order;
 use platbook_protocol::rpc::{
@@ -21,6 +19,7 @@ use platbook_protocol::rpc::{
 use tracing::{debug, info, warn};
 
 use super::staggered::first_success;
+use super::upgrade;
 use crate::client::{self, CallError};
 use crate::config::Peer;
 use crate::error::NodeError;
@@ -64,7 +63,7 @@ async fn form(node: &Arc<Node>) -> Result<(), NodeError> {
             match ask(node, peer, &hello).await {
                 Ok(response) => responses.push(response),
                 Err(error) => {
-                    debug!(peer = %peer.id, %error, "peer is not responding");
+                    on_failure(node, peer, &error).await?;
                     missing.push(peer.id.0);
                 }
             }
@@ -98,6 +97,12 @@ async fn form(node: &Arc<Node>) -> Result<(), NodeError> {
 
 async fn ask(node: &Node, peer: &Peer, hello: &Hello) -> Result<HelloAnswer, CallError> {
     client::call(node.cluster_view(), &peer.address, "/rpc/hello", hello, CALL_TIMEOUT).await
+}
+
+/// Fails if a call has failed because the peer runs an earlier release, which no retry can change.
+async fn on_failure(node: &Node, peer: &Peer, error: &CallError) -> Result<(), NodeError> {
+    debug!(peer = %peer.id, %error, "peer is not responding");
+    upgrade::check_rejection(node.cluster_view(), (peer.id, &peer.address), error).await
 }
 
 /// The decision after one round of responses.
@@ -155,44 +160,20 @@ async fn first_map(
     let mut nodes: Vec<map::Node> = std::iter::once(own).chain(others).collect();
     nodes.sort_by_key(|node| node.id);
     let mut resources = vec![config.resources()];
-    for response in responses {
-        let brought = resources_of(node, &response.address).await;
-        resources.push(brought.map_err(|error| (response.node, error))?);
+    let view = node.cluster_view();
+    let mut level = view.levels().newest;
+    for HelloAnswer { node: peer, address, .. } in responses {
+        let asked = client::call(view, address, "/rpc/resources", &GetResources {}, CALL_TIMEOUT);
+        resources.push(asked.await.map_err(|error| (*peer, error))?);
     }
-    let shards = Resources::shards(&resources);
-    let mut first_map = ShardMap::initial(ClusterId(rand::random()), nodes, shards);
-    for response in responses {
-        first_map.level = first_map.level.min(
-            newest_level(node, &response.address).await.map_err(|error| (response.node, error))?,
-        );
+    let first_map =
+        ShardMap::initial(ClusterId(rand::random()), nodes, Resources::shards(&resources));
+    for HelloAnswer { node: peer, address, .. } in responses {
+        let asked = client::call(view, address, "/rpc/levels", &GetLevels {}, CALL_TIMEOUT);
+        let Levels { newest, .. } = asked.await.map_err(|error| (*peer, error))?;
+        level = level.min(newest);
     }
-    Ok(first_map)
-}
-
-/// Returns the newest format level that a node supports.
-async fn newest_level(node: &Node, address: &str) -> Result<Level, CallError> {
-    let levels = ask_newer(node, address, "/rpc/levels", &GetLevels {}).await?;
-    Ok(levels.map_or(Level::FIRST, |Levels { newest, .. }| newest))
-}
-
-/// Returns a peer's resources, or this node's if the peer is too old to report them.
-async fn resources_of(node: &Node, address: &str) -> Result<Resources, CallError> {
-    let resources = ask_newer(node, address, "/rpc/resources", &GetResources {}).await?;
-    Ok(resources.unwrap_or(node.config().resources()))
-}
-
-/// Calls a peer. Returns `None` if it runs the first release, which lacks this RPC.
-async fn ask_newer<Q: Encode, A: Decode<()>>(
-    node: &Node,
-    address: &str,
-    path: &str,
-    question: &Q,
-) -> Result<Option<A>, CallError> {
-    match client::call(node.cluster_view(), address, path, question, CALL_TIMEOUT).await {
-        Ok(response) => Ok(Some(response)),
-        Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(ShardMap { level, ..first_map })
 }
 
 /// Rejoins with an empty disk by fetching the map from a peer. Lost replicas are never restarted,
@@ -228,7 +209,7 @@ pub(crate) async fn rejoin(node: &Arc<Node>) -> Result<(), NodeError> {
                     None => {}
                 },
                 Ok(MapAnswer { map: None, .. }) => {}
-                Err(error) => debug!(peer = %peer.id, %error, "peer is not responding"),
+                Err(error) => on_failure(node, peer, &error).await?,
             }
         }
         tokio::time::sleep(RETRY_PAUSE).await;

@@ -8,7 +8,7 @@ use platbook_protocol::rpc::{GetMap, MapAnswer};
 use platbook_protocol::{NodeId, ShardId};
 use tracing::{debug, info, warn};
 
-use super::readdress;
+use super::{readdress, upgrade};
 use crate::client;
 use crate::node::Node;
 use crate::shard::Shard;
@@ -47,13 +47,16 @@ async fn follow_own(node: &Node, system: &Shard) {
     match system.store().map() {
         Ok(Some(map)) => {
             let expected_epoch = map.epoch;
-            let corrected = readdress::corrected(&map, &node.disk().identity);
+            // The stored map decides, because the node may know one that a rewind has undone.
+            let corrected = readdress::corrected(&map, &node.disk().identity)
+                .or_else(|| upgrade::raised(&map, node.cluster_view().levels().oldest));
             learn(node, map);
             if let Some(map) = corrected.filter(|_| system.group().is_leader()) {
-                // `map_changes` would send this to the address that is being replaced.
+                // `map_changes` would use the address that is being replaced, or be refused until
+                // the level is raised.
                 let command = SystemOperation::PutMap { expected_epoch, map };
                 if let Err(error) = system.propose_system(command, PROPOSE_TIMEOUT).await {
-                    debug!(%error, "failed to store this node's new address");
+                    debug!(%error, "failed to correct the shard map");
                 }
             }
         }

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use platbook_placement::{MemberStep, next_step, settle};
-use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, ShardMap};
 use platbook_protocol::rpc::{PutMap, RpcError};
 use platbook_protocol::{ReplicaId, ShardId};
@@ -35,9 +34,6 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut silent = StalledChecks::new();
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
         let Some(map) = node.cluster_view().map() else { continue };
-        if map.level < Level::TRANSITIONS {
-            continue;
-        }
         for shard in node.shards().all() {
             let id = shard.id();
             let without_state = without_state(&map, &shard, &mut silent);

@@ -1,4 +1,4 @@
-//! Cluster management: formation, shard map updates, replica placement and splits.
+//! Cluster management: formation, shard map updates, replica placement, splits and upgrades.
 
 pub(crate) mod formation;
 pub(crate) mod map_changes;
@@ -11,3 +11,4 @@ pub(crate) mod rewinds;
 pub(crate) mod splits;
 mod staggered;
 pub(crate) mod survey;
+pub(crate) mod upgrade;

@@ -8,7 +8,6 @@ use platbook_placement::{
     Change, Measures, OrderError, PlannedChange, Presence, SplitError, blocked_repairs, carry_out,
     due, forecast,
 };
-use platbook_protocol::level::Level;
 use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap};
 use platbook_protocol::placement::{GetPlan, Order, Plan, PlannedStep, StepKind};
 use platbook_protocol::rpc::{PutMap, RpcError};
@@ -67,7 +66,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 fn planned_here(node: &Node) -> Option<Arc<ShardMap>> {
     let system = node.shards().get(ShardId::SYSTEM)?;
     let map = node.cluster_view().map()?;
-    (system.group().is_leader() && map.level >= Level::TRANSITIONS).then_some(map)
+    system.group().is_leader().then_some(map)
 }
 
 async fn order(node: &Node, map: &ShardMap, changes: &[PlannedChange]) -> Result<(), RpcError> {
@@ -117,18 +116,12 @@ fn not_ordered(error: &OrderError, map: &ShardMap, measures: &Measures) -> RpcEr
     }
 }
 
-/// Fails unless this node leads the system shard and the format level supports replica moves.
+/// Fails unless this node leads the system shard.
 fn check(node: &Node) -> Result<Arc<ShardMap>, RpcError> {
     let id = ShardId::SYSTEM;
     let leader = node.shards().get(id).map(|system| system.group().raft_state().leader);
     let not_leader =
         || RpcError::NotLeader { shard: id, leader: leader.flatten().map(|(_, node)| node) };
-    let map = node.cluster_view().map().ok_or_else(not_leader)?;
-    if map.level < Level::TRANSITIONS {
-        let reason = "the cluster writes formats of an earlier release: run `platbook cluster \
-                     finish-upgrade` first";
-        return Err(refused(reason));
-    }
     planned_here(node).ok_or_else(not_leader)
 }
 

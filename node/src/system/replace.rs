@@ -1,26 +1,13 @@
 //! Replaces a lost or corrupt replica while its shard stays available.
 //!
 //! The replacement is recorded in the map, and the shard's leader carries it out (see
-//! [`members`](super::members)).
-//!
-//! At format levels whose map cannot record transitions, the leader performs all steps within the
-//! request, in this order:
-//!
-//! 1. Add the new replica to the map, so that its node starts it.
-//! 2. Add it as a learner and wait until it has caught up.
-//! 3. Swap it for the old voter using joint consensus.
-//! 4. Remove the old replica from the map.
-//!
-//! For a replacement on the same node, the old replica is removed first, because a node holds only
-//! one copy of a shard. Every step is idempotent, so the request can be repeated after a crash.
+//! [`members`](super::members)). The request can be repeated after a crash.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_placement::Change;
-use platbook_protocol::level::Level;
-use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap};
+use platbook_protocol::map::{Shard as MapShard, ShardMap};
 use platbook_protocol::rpc::{ReplaceReplica, RpcError};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tracing::info;
@@ -28,7 +15,6 @@ use tracing::info;
 use super::map_changes::change;
 use crate::node::Node;
 use crate::raft::Role;
-use crate::shard::Shard;
 
 /// Time allowed for the new replica to install a snapshot and catch up with the log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -52,11 +38,7 @@ pub(crate) async fn replace(
     if shard.group().replica() == old {
         return Err(bad("this replica leads its shard: transfer the leadership first".into()));
     }
-    let level = node.cluster_view().map().map_or(Level::FIRST, |map| map.level);
-    match level >= Level::TRANSITIONS {
-        true => by_map(node, request).await,
-        false => at_once(node, &shard, request).await,
-    }
+    by_map(node, request).await
 }
 
 /// Records the replacement in the map and waits until it completes.
@@ -147,88 +129,6 @@ fn placed(map: &ShardMap, id: ShardId, old: ReplicaId, on: NodeId) -> Result<&Ma
     map.shard(id).ok_or_else(|| bad(format!("shard {id} is not in the map")))
 }
 
-async fn at_once(
-    node: &Arc<Node>,
-    shard: &Shard,
-    request: ReplaceReplica,
-) -> Result<ReplicaId, RpcError> {
-    let ReplaceReplica { shard: id, replica: old, on } = request;
-    let unavailable = |reason: String| RpcError::Unavailable { shard: id, reason };
-    if node.cluster_view().node_of(id, old) == Some(on) {
-        drop_replica(node, shard, old).await?;
-    }
-    let voters = shard.group().raft_state().voters;
-    let fresh = change(node, |map| place(map, id, old, on, &voters)).await?;
-    info!(shard = %id, %old, %fresh, %on, "replacing a replica");
-    let group = shard.group();
-    group.add_learner(&group.members(), (fresh, on)).await?;
-    // A voter that has not caught up would count towards the quorum without holding the data.
-    tokio::time::timeout(CATCH_UP_TIMEOUT, group.await_caught_up(fresh))
-        .await
-        .map_err(|_| unavailable(format!("replica {fresh} did not catch up: try again")))??;
-    let mut voters = voters_without(shard, old);
-    voters.insert(fresh);
-    group.change_voters(&group.members(), voters).await?;
-    change(node, |map| Ok((forget(map, id, old), fresh))).await?;
-    let now = group.raft_state().voters;
-    match now.contains(&fresh) && !now.contains(&old) {
-        true => Ok(fresh),
-        false => Err(unavailable("the Raft group changed concurrently: try again".into())),
-    }
-}
-
-fn voters_without(shard: &Shard, old: ReplicaId) -> BTreeSet<ReplicaId> {
-    shard.group().raft_state().voters.into_iter().filter(|voter| *voter != old).collect()
-}
-
-/// Takes a replica out of its group and then out of the map; its node deletes it.
-async fn drop_replica(node: &Arc<Node>, shard: &Shard, old: ReplicaId) -> Result<(), RpcError> {
-    let left = voters_without(shard, old);
-    if left.is_empty() {
-        return Err(bad("cannot remove the only replica of a shard".into()));
-    }
-    shard.group().change_voters(&shard.group().members(), left).await?;
-    change(node, |map| Ok((forget(map, shard.id(), old), old))).await.map(|_| ())
-}
-
-/// Returns a map with a new replica on `on`, and that replica's ID. Reuses a replica from an
-/// earlier attempt, which is recognised by not being a voter alongside `old`.
-fn place(
-    map: &ShardMap,
-    id: ShardId,
-    old: ReplicaId,
-    on: NodeId,
-    voters: &[ReplicaId],
-) -> Result<(ShardMap, ReplicaId), RpcError> {
-    let fresh = map.next_replica;
-    let replicas = &placed(map, id, old, on)?.replicas;
-    let is_fresh = |r: &Replica| r.id > old && !(voters.contains(&r.id) && voters.contains(&old));
-    if let Some(there) = replicas.iter().find(|r| r.node == on && is_fresh(r)) {
-        return Ok((map.clone(), there.id));
-    }
-    if replicas.iter().any(|r| r.node == on && r.id != old) {
-        return Err(bad(format!("node {on} already has a replica of shard {id}")));
-    }
-    let mut next = map.clone();
-    for shard in next.shards.iter_mut().filter(|shard| shard.id == id) {
-        shard.replicas.push(Replica { id: fresh, node: on });
-    }
-    next.next_replica = ReplicaId(fresh.0 + 1);
-    next.epoch += 1;
-    Ok((next, fresh))
-}
-
-fn forget(map: &ShardMap, id: ShardId, old: ReplicaId) -> ShardMap {
-    let mut next = map.clone();
-    for shard in next.shards.iter_mut().filter(|shard| shard.id == id) {
-        shard.replicas.retain(|replica| replica.id != old);
-    }
-    if next != *map {
-        next.epoch += 1;
-    }
-    next
-}
-
 #[cfg(test)]
 mod tests {
     use platbook_protocol::map::{ClusterId, Node};
@@ -243,14 +143,6 @@ mod tests {
         let [old, other, ..] = shard.replicas[..] else { panic!("{shard:?}") };
         let free = (1..=4).map(NodeId).find(|id| shard.replicas.iter().all(|r| r.node != *id));
         let free = free.expect("three of four have one");
-        let voters: Vec<ReplicaId> = shard.replicas.iter().map(|replica| replica.id).collect();
-        let placed =
-            |map: &ShardMap, on, voters: &[ReplicaId]| place(map, shard.id, old.id, on, voters);
-        assert!(placed(&map, other.node, &voters).is_err(), "it has a replica already");
-        let (next, fresh) = placed(&map, free, &voters).expect("has none");
-        assert_eq!(placed(&next, free, &voters), Ok((next.clone(), fresh)), "asked again");
-        let voters = [other.id, fresh];
-        assert_eq!(placed(&next, free, &voters), Ok((next.clone(), fresh)), "and it votes");
         let (next, fresh) = ordered(&map, shard.id, old.id, free).expect("has none");
         assert_eq!(ordered(&next, shard.id, old.id, free), Ok((next.clone(), fresh)), "again");
         assert!(ordered(&map, shard.id, old.id, other.node).is_err(), "it has one already");

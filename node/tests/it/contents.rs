@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_node::recovery::{Salvage, Survivors};
+use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, ShardId, Slot, SlotRange, Zip};
@@ -97,7 +98,8 @@ async fn the_only_replica_serves_what_is_intact_and_leaves_consumers_their_copie
     cluster.ready().await;
     let consistency = Consistency::Linearizable;
     let read = ReadZipState { shard: SHARD, deadline_ms: 5_000, consistency, zip: LOST };
-    let short: Result<ZipState, _> = cluster.try_call(nodes[0], "/rpc/zip-state", &read).await;
+    let short: Result<(ZipState, ZipEras), _> =
+        cluster.try_call(nodes[0], "/rpc/zip-eras", &read).await;
     assert!(short.is_err(), "{short:?}");
     reports(&cluster, nodes[0], "no intact replica is left").await;
     // The finding outlasts a restart, although nothing reads the ZIP again.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::harness::{Cluster, admit, now_ms};
 use platbook_protocol::command::Response;
+use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::{Consistency, Propose, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, Zip};
@@ -29,7 +30,11 @@ async fn a_leader_without_a_quorum_serves_no_reads_or_writes() {
     let read = ReadZipState { shard, deadline_ms: 500, consistency, zip: ZIP };
     let mut poll = tokio::time::interval(Duration::from_millis(20));
     let ended = async {
-        while cluster.try_call::<_, ZipState>(leader, "/rpc/zip-state", &read).await.is_ok() {
+        while cluster
+            .try_call::<_, (ZipState, ZipEras)>(leader, "/rpc/zip-eras", &read)
+            .await
+            .is_ok()
+        {
             poll.tick().await;
         }
     };
@@ -44,8 +49,8 @@ async fn a_leader_without_a_quorum_serves_no_reads_or_writes() {
         cluster.try_call(leader, "/rpc/propose", &request).await;
     assert!(response.is_err(), "a write that one of three nodes has: {response:?}");
 
-    let response: Result<ZipState, String> =
-        cluster.try_call(leader, "/rpc/zip-state", &read).await;
+    let response: Result<(ZipState, ZipEras), String> =
+        cluster.try_call(leader, "/rpc/zip-eras", &read).await;
     assert!(response.is_err(), "a read that nobody confirmed: {response:?}");
 
     for node in others {

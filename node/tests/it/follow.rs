@@ -6,6 +6,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::follow::{Follow, FollowMessage, FollowStart};
+use platbook_protocol::history::calls::{EraStart, FollowEras, era_of_message};
+use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::token::Position;
 use platbook_protocol::{NodeId, Seq, ShardId, TimeMs, Zip, codec};
@@ -29,14 +31,14 @@ impl Stream {
         let (from, zips) = (Position::Follow { seq: Seq(0) }, Vec::new());
         let (deadline_ms, is_live, with_bodies, slots) = (5_000, true, false, Default::default());
         let follow = Follow { shard, deadline_ms, from, zips, is_live, with_bodies, slots };
-        let request = http::Request::post("http://node/rpc/follow")
-            .header("platbook-protocol", codec::PROTOCOL_VERSION.to_string())
-            .body(Full::new(Bytes::from(codec::encode(&follow))));
+        let request = http::Request::post("http://node/rpc/follow-eras")
+            .header(LEVELS_HEADER, Levels::SPOKEN.to_string())
+            .body(Full::new(Bytes::from(codec::encode(&FollowEras { era: None, follow }))));
         let response = client.send_request(request.expect("a request")).await.expect("an answer");
         let mut stream = Stream { body: response.into_body(), held: Vec::new() };
-        let start: Result<FollowStart, RpcError> =
+        let start: Result<EraStart, RpcError> =
             codec::decode(&stream.next().await).expect("a start");
-        assert_eq!(start, Ok(FollowStart::Serving));
+        assert!(matches!(start, Ok(EraStart::Found { start: FollowStart::Serving, .. })));
         stream
     }
 
@@ -47,6 +49,9 @@ impl Stream {
                 if let Some(message) = rest.get(..bytes) {
                     let message = message.to_vec();
                     self.held.drain(..4 + bytes);
+                    if era_of_message(&message).is_some() {
+                        continue;
+                    }
                     return message;
                 }
             }

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use platbook_protocol::codec::PROTOCOL_VERSION;
 use platbook_protocol::level::Levels;
 use platbook_protocol::{NodeId, ReplicaId, ShardId, Zip};
 use rand::rngs::StdRng;
@@ -32,11 +31,11 @@ const CALLS: [&str; 28] = [
     "/rpc/rows",
     "/rpc/realign",
     "/rpc/compare-rows",
-    "/rpc/zip-state",
+    "/rpc/zip-eras",
     "/rpc/list",
     "/rpc/explain",
     "/rpc/quarantined",
-    "/rpc/scan",
+    "/rpc/follow-eras",
     "/rpc/rescan",
     "/rpc/scan-shard",
     "/rpc/map",
@@ -132,8 +131,7 @@ impl Caller {
     /// Creates a client with the headers of a valid peer.
     fn peer(address: SocketAddr, cluster: &str, node: NodeId) -> Caller {
         Caller::at(address)
-            .with("platbook-protocol", PROTOCOL_VERSION)
-            .with("platbook-levels", Levels::OWN)
+            .with("platbook-levels", Levels::SPOKEN)
             .with("platbook-cluster", cluster)
             .with("platbook-node", node)
     }
@@ -259,17 +257,16 @@ async fn send_what_is_no_http(address: SocketAddr, rng: &mut StdRng) {
 
 /// Returns clients that belong to another cluster or send invalid headers.
 fn strangers(address: SocketAddr, cluster: &str, own: NodeId) -> Vec<Caller> {
-    let known = || Caller::at(address).with("platbook-protocol", PROTOCOL_VERSION);
+    let speaking = |levels: &str| Caller::at(address).with("platbook-levels", levels);
+    let known = || speaking(&Levels::SPOKEN.to_string());
     vec![
         Caller::at(address),
-        Caller::at(address).with("platbook-protocol", 999).with("platbook-cluster", cluster),
-        Caller::at(address).with("platbook-protocol", "one").with("platbook-cluster", cluster),
+        speaking("one").with("platbook-cluster", cluster),
         known(),
         known().with("platbook-cluster", "00000000000000000000000000000000"),
         known().with("platbook-cluster", cluster).with("platbook-node", own),
-        // A node of the first release does not support this cluster's format level.
-        known().with("platbook-cluster", cluster).with("platbook-node", own.0 + 1),
-        known().with("platbook-levels", "9-10").with("platbook-cluster", cluster),
+        speaking("1-7").with("platbook-cluster", cluster).with("platbook-node", own.0 + 1),
+        speaking("9-10").with("platbook-cluster", cluster),
     ]
 }
 

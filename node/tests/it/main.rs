@@ -19,3 +19,4 @@ mod scrub;
 mod slow_disk;
 mod split;
 mod stalls;
+mod upgrade;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::harness::{Cluster, TIMEOUT};
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::rpc::{Consistency, Scan, scan};
-use platbook_protocol::{NodeId, Zip, codec};
+use platbook_protocol::{NodeId, Zip};
 use serde_json::json;
 
 const ZIP: Zip = Zip::Code(*b"98103");
@@ -84,7 +84,8 @@ async fn corruption_found_by_a_read_blocks_leadership_until_a_rebuild() {
         limit: None,
         filter: Default::default(),
     };
-    let asked = cluster.exchange(victim, "POST", "/rpc/scan", codec::encode(&wanted)).await;
+    let asked =
+        cluster.exchange(victim, "POST", "/rpc/rescan", crate::harness::rescan(&wanted)).await;
     if let Ok((_, response)) = asked {
         assert!(!response.ends_with(&[scan::END, 0]), "it ends as if it were whole");
     }

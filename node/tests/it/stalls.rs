@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use platbook_node::{RaftObserver, Simulated};
 use platbook_protocol::command::Response;
+use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::{Clock, ClockAnswer, Consistency, Propose, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, Zip};
@@ -50,7 +51,11 @@ async fn a_leader_that_cannot_apply_hands_over_and_releases_its_callers() {
     let read =
         ReadZipState { shard, deadline_ms, consistency: Consistency::Linearizable, zip: ZIP };
     let reads = async {
-        while cluster.try_call::<_, ZipState>(leader, "/rpc/zip-state", &read).await.is_ok() {}
+        while cluster
+            .try_call::<_, (ZipState, ZipEras)>(leader, "/rpc/zip-eras", &read)
+            .await
+            .is_ok()
+        {}
     };
     let write = cluster.try_call::<_, Response>(leader, "/rpc/propose", &write);
     let released = tokio::time::timeout(TIMEOUT, async { tokio::join!(write, reads) }).await;

@@ -7,7 +7,6 @@ use anyhow::{bail, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
 use platbook_protocol::level::Level;
-use platbook_protocol::problem::Code;
 use platbook_protocol::replication::ReplicaLag;
 use platbook_protocol::status::{ClusterStatus, NodeStatus, ReplicaStatus};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
@@ -205,9 +204,7 @@ fn redundancy_warning(status: &ClusterStatus) -> Option<String> {
 }
 
 fn check(status: &ClusterStatus, min_replicas: usize) -> anyhow::Result<()> {
-    let Some(health) = &status.health else {
-        bail!("the router does not report the cluster's health: upgrade it");
-    };
+    let health = &status.health;
     ensure!(health == "healthy", "the cluster is {health}: {}", status.problems.join("; "));
     for shard in &status.shards {
         let count = shard.replicas.iter().filter(|replica| !replica.is_joining()).count();
@@ -263,13 +260,12 @@ const REPLICAS: [Column; 11] = [
 
 fn show(status: &ClusterStatus) -> anyhow::Result<()> {
     output::line(&format!("cluster {}", status.cluster))?;
-    if let Some(format) = status.format.filter(|format| *format < Level::NEWEST.0) {
+    let format = status.format;
+    if format < Level::NEWEST.0 {
         let finish = "`platbook cluster finish-upgrade`, once all nodes run the new release";
         output::line(&format!("format  {format} of {}: {finish}", Level::NEWEST))?;
     }
-    if let Some(health) = &status.health {
-        output::line(&format!("health  {health}"))?;
-    }
+    output::line(&format!("health  {}", status.health))?;
     for problem in &status.problems {
         output::line(&format!("        {problem}"))?;
     }
@@ -332,50 +328,31 @@ enum Agreement {
 
 /// Compares one shard at a time, so that each request fits in its deadline however large a node is.
 async fn verify(admin: &Admin) -> anyhow::Result<()> {
-    let is_unsupported = |error: &anyhow::Error| {
-        let problem = error.downcast_ref().and_then(platbook_client::Error::problem);
-        problem.is_some_and(|it| it.is(Code::BadQuery) || it.is(Code::EarlierRelease))
-    };
     let shards = admin.cluster_status().await?.shards;
     ensure!(!shards.is_empty(), "the cluster has no shards");
     for shard in shards {
-        match compare(admin, Some(shard.id)).await {
-            Err(error) if is_unsupported(&error) => return compare(admin, None).await,
-            compared => compared?,
-        }
+        compare(admin, shard.id).await?;
     }
     Ok(())
 }
 
-/// Compares the replicas of one shard, or those of all at once as earlier releases require.
-async fn compare(admin: &Admin, only: Option<ShardId>) -> anyhow::Result<()> {
+/// Compares the replicas of one shard.
+async fn compare(admin: &Admin, id: ShardId) -> anyhow::Result<()> {
     let from = Instant::now();
-    let mut agreed: BTreeSet<String> = BTreeSet::new();
     let mut slow_before = String::new();
     loop {
         require_reachable(admin).await?;
-        let status = match only {
-            Some(shard) => admin.cluster_status_with_hashes_of(shard).await?,
-            None => admin.cluster_status_with_hashes().await?,
+        let status = admin.cluster_status_with_hashes_of(id).await?;
+        let Some(shard) = status.shards.iter().find(|shard| shard.id == id) else {
+            bail!("shard {id} is missing from the cluster's status");
         };
-        let shards = status.shards.iter().filter(|shard| only.is_none_or(|id| id == shard.id));
-        let mut waiting = Vec::new();
-        for shard in shards {
-            let id = shard.id.to_string();
-            match agreement(&shard.replicas) {
-                Agreement::Same => {
-                    if agreed.insert(id.clone()) {
-                        let count = shard.replicas.len();
-                        output::line(&format!("shard {id}: {count} replicas are identical"))?;
-                    }
-                }
-                Agreement::Different => bail!("shard {id}: the replicas differ: {}", json!(shard)),
-                Agreement::Inconclusive if agreed.contains(&id) => {}
-                Agreement::Inconclusive => waiting.push(id),
+        match agreement(&shard.replicas) {
+            Agreement::Same => {
+                let count = shard.replicas.len();
+                return output::line(&format!("shard {id}: {count} replicas are identical"));
             }
-        }
-        if waiting.is_empty() {
-            return Ok(());
+            Agreement::Different => bail!("shard {id}: the replicas differ: {}", json!(shard)),
+            Agreement::Inconclusive => {}
         }
         let slow = unreachable_nodes(&status);
         // One failure may be a restart, whereas repeating a timeout only adds to the nodes' load.
@@ -390,9 +367,8 @@ async fn compare(admin: &Admin, only: Option<ShardId>) -> anyhow::Result<()> {
                 problems => problems.join("; "),
             };
             bail!(
-                "cannot verify shards {}: their replicas never reported the same applied index; \
-                 {remedy}",
-                waiting.join(", ")
+                "cannot verify shard {id}: its replicas never reported the same applied index; \
+                 {remedy}"
             );
         }
     }
@@ -469,7 +445,7 @@ mod tests {
             let replicas = vec![ReplicaStatus::default(); count];
             let mut status = ClusterStatus::default();
             status.shards.push(ShardStatus { replicas, ..ShardStatus::default() });
-            status.health = Some("healthy".to_string());
+            status.health = "healthy".to_string();
             assert!(check(&status, 1).is_ok());
             assert_eq!(redundancy_warning(&status).is_some(), count < 3);
         }

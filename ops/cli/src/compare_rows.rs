@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
-use platbook_client::WriteError;
 use platbook_client::admin::Admin;
 use platbook_protocol::agreement::calls::{ComparedRows, Remedy};
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use serde::Deserialize;
 use serde_json::json;
@@ -28,11 +26,12 @@ pub(crate) async fn run(admin: &Admin, dry_run: bool) -> anyhow::Result<()> {
         let request = json!({"dry_run": dry_run, "cursor": cursor});
         let response = match admin.post_json("/v1/cluster/compare-rows", &request).await {
             Ok(response) => response,
-            Err(error) => {
-                let Some(reason) = obstacle(&error) else { return Err(error.into()) };
+            Err(error) if error.problem().is_some_and(|problem| problem.is(Code::Forbidden)) => {
+                let reason = "that requires the operate permission";
                 screen.say(&format!("warning: rows were not compared with registers: {reason}"));
                 return Ok(());
             }
+            Err(error) => return Err(error.into()),
         };
         let page =
             ComparedRows::deserialize(response).context("the router's response is invalid")?;
@@ -68,15 +67,4 @@ pub(crate) async fn run(admin: &Admin, dry_run: bool) -> anyhow::Result<()> {
         bail!("rows and registers differ for {count} listings; repeat without --dry-run to repair");
     }
     bail!("rows and registers differed for {count} listings; send the suspects among them again")
-}
-
-/// Returns why this cluster or caller cannot compare rows, if that is what the error means.
-fn obstacle(error: &WriteError) -> Option<String> {
-    let problem = error.problem()?;
-    if problem.is(Code::Forbidden) {
-        return Some("that requires the operate permission".into());
-    }
-    let level = Level::AGREEMENT;
-    (problem.is(Code::EarlierRelease) || problem.is(Code::NotFound))
-        .then(|| format!("that requires format level {level}; finish the upgrade"))
 }

@@ -209,8 +209,8 @@ async fn create(args: &CreateArgs) -> anyhow::Result<()> {
     print_group(&args.of.output, &created)?;
     anyhow::ensure!(
         !args.owned || created.summary.owner.is_some(),
-        "group {} exists but has no owner: ownership requires a router with authentication and \
-         format level 5, and adopting an existing group requires the `write` permission",
+        "group {} exists but has no owner: ownership requires a router with authentication, \
+         and adopting an existing group requires the `write` permission",
         args.of.name
     );
     Ok(())

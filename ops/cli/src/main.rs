@@ -71,7 +71,10 @@ fn is_usage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(CollectorError::Address(_)))
         || error.is::<platbook_launch::serve::InvalidSettings>()
         || error.is::<platbook_listing::MappingError>()
-        || matches!(error.downcast_ref(), Some(NodeError::OtherNode { .. }))
+        || matches!(
+            error.downcast_ref(),
+            Some(NodeError::OtherNode { .. } | NodeError::EarlierRelease { .. })
+        )
         || matches!(error.downcast_ref(), Some(NodeError::Config(_) | NodeError::Access(_)))
         || matches!(
             error.downcast_ref(),

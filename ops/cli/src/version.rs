@@ -25,7 +25,7 @@ pub(crate) fn release() -> String {
 
 /// Prints the versions.
 pub(crate) fn run(args: &VersionArgs) -> anyhow::Result<()> {
-    let Levels { oldest, newest } = Levels::OWN;
+    let Levels { oldest, newest } = Levels::READ;
     let version = env!("CARGO_PKG_VERSION");
     let commit = COMMIT.filter(|commit| !commit.is_empty());
     match args.output.format() {
@@ -33,7 +33,7 @@ pub(crate) fn run(args: &VersionArgs) -> anyhow::Result<()> {
             output::line(&format!("platbook  {version} ({BUILD})"))?;
             output::line(&format!("commit    {}", commit.unwrap_or("unknown")))?;
             output::line(&format!("protocol  {PROTOCOL_VERSION}"))?;
-            output::line(&format!("format    {newest} (reads {})", Levels::OWN))
+            output::line(&format!("format    {newest} (reads {})", Levels::READ))
         }
         Format::Ndjson | Format::Json => output::line(
             &serde_json::json!({

@@ -40,6 +40,7 @@ impl Base<'_> {
     }
 
     /// Puts the tag of a conditional admission in place of its queue time.
+    #[cfg(test)]
     pub(super) fn embed_tag(&mut self, tag: Tag) {
         if let Some(admission) = self.admission_mut().filter(|one| one.if_match.is_some()) {
             admission.queued_at = match tag {

@@ -78,18 +78,6 @@ impl<'a> Iterator for Operations<'a> {
     }
 }
 
-/// Returns the format level that the first bytes of encoded operations require, if any does.
-pub fn level_of_operations(mut list: &[u8]) -> Option<Level> {
-    let level_of = |bytes: &[u8]| match *bytes.first()? {
-        TAGGED => Some(Level::KEY_FIELDS),
-        DATED_ADMISSION..=DATED => Some(Level::LATE_REPORTS),
-        CHECKED_AND_DATED..=CHECKED_AGAINST => Some(Level::SKETCHES),
-        LEEWAY => Some(Level::FUTURE_TIMES),
-        _ => None,
-    };
-    std::iter::from_fn(|| next_encoded(&mut list)?.ok()).filter_map(level_of).max()
-}
-
 impl OpList {
     /// Appends one operation.
     pub fn push(&mut self, operation: &Operation<'_>) {
@@ -98,10 +86,11 @@ impl OpList {
 }
 
 impl<'a> Operation<'a> {
-    /// Appends the operation to `list`, in the encoding for a cluster at `level`.
-    pub fn encode_into(self, list: &mut OpList, level: Level) {
+    /// Appends the operation to `list`, as a cluster at `level` has encoded it.
+    #[cfg(test)]
+    pub(super) fn encode_into(self, list: &mut OpList, level: Level) {
         let mut parts = Parts::of(self);
-        if level < Level::KEY_FIELDS
+        if level < Level(6)
             && parts.vetting.is_none()
             && let Some(tag) = parts.tag.take()
         {

@@ -131,8 +131,6 @@ fn every_operation_keeps_its_bytes() {
         let bytes = list.bytes();
         assert_eq!(bytes, golden(name), "{name}");
         assert!(Operations::new(bytes, level).eq([Ok(operation)]), "{name}");
-        // Nodes check the levels from 6 on, whose operations have prefixes.
-        assert_eq!(level_of_operations(bytes), (level >= Level(6)).then_some(level), "{name}");
         let is_refused = |end| Operation::decode(&bytes[4..end], level).is_err();
         assert!((4..bytes.len()).all(is_refused), "{name}");
     }
@@ -308,7 +306,6 @@ fn the_repairs_that_compare_rows_keep_their_bytes() {
         Repair::BeginComparison,
         Repair::Compared { begun: TimeMs(2), next },
     ];
-    assert!(repairs.iter().all(|repair| repair.level() == Level(8)));
     let (command, bytes) = (Command::Repairs(STAMP, repairs), golden("comparison"));
     assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
     assert_eq!(command.encode(), bytes);

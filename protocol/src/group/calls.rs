@@ -4,23 +4,10 @@ use bincode::{Decode, Encode};
 
 use super::offset::Offset;
 use super::owner::GroupRequest;
-use super::roster::GroupChange;
 use crate::{Seq, ShardId, TimeMs};
 
-/// `POST /rpc/change-group`: applies a change and returns a [`super::GroupOutcome`]. Sent to the
-/// system shard's leader.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct ChangeGroup {
-    /// The time remaining until the caller's deadline, in milliseconds.
-    pub deadline_ms: u32,
-    /// The group's name.
-    pub name: String,
-    /// The change to apply.
-    pub change: GroupChange,
-}
-
-/// `POST /rpc/request-group`: like [`ChangeGroup`], but enforces the group's owner. Requires format
-/// level 5.
+/// `POST /rpc/request-group`: applies an action on behalf of a requester, and returns a
+/// [`super::GroupOutcome`]. Sent to the system shard's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RequestGroup {
     /// The time remaining until the caller's deadline, in milliseconds.

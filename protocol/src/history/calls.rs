@@ -130,7 +130,7 @@ impl ZipEras {
     }
 }
 
-/// `POST /rpc/follow-eras`: like [`Follow`], but the first message is a
+/// `POST /rpc/follow-eras`: opens a [`Follow`] stream. The first message is a
 /// `Result<EraStart, RpcError>`, and an [era message](push_era) precedes the data of each era.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct FollowEras {
@@ -145,13 +145,18 @@ pub struct FollowEras {
 pub enum EraStart {
     /// The leader has confirmed that the position belongs to a lost history.
     Lost,
-    /// The response that a [`Follow`] would get.
+    /// The position belongs to the history of the shard.
     Found {
         /// Whether the stream follows.
         start: FollowStart,
         /// The shard's era.
         era: Era,
     },
+}
+
+/// Appends the first message of a stream with its length prefix.
+pub fn push_start(start: &Result<EraStart, crate::rpc::RpcError>, out: &mut Vec<u8>) {
+    crate::follow::push(out, |out| out.extend_from_slice(&crate::codec::encode(start)));
 }
 
 /// The first byte of an era message, which begins no other message of a stream.

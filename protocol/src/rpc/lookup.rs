@@ -1,4 +1,4 @@
-//! Point reads for administrators. They need no format level, but older nodes do not know them.
+//! Point reads for administrators.
 
 use bincode::{Decode, Encode};
 

@@ -9,10 +9,8 @@ use crate::Digest;
 /// The maximum number of ranges in a [`Rescan`].
 pub const RANGES_MAX: usize = 4_096;
 
-/// `POST /rpc/rescan`: like [`Scan`], but omits what the caller has or does not need. Rows have
+/// `POST /rpc/rescan`: streams a [`Scan`], without what the caller has or does not need. Rows have
 /// [digests](push_digest), and each unchanged range is replaced by a [marker](push_unchanged).
-///
-/// Earlier releases do not know this call. Their response to a [`Scan`] is a valid substitute.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Rescan {
     /// The scan.

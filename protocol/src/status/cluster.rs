@@ -16,31 +16,26 @@ pub struct ClusterStatus {
     pub incarnation: u64,
     /// The version of the shard map.
     pub epoch: u64,
-    /// The format level. Older routers omit it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub format: Option<u32>,
-    /// `clocked` or `sequenced`. Older routers omit it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ordering: Option<String>,
-    /// The cluster time. Older routers omit it, as does one that has not learned it yet.
+    /// The format level.
+    pub format: u32,
+    /// `clocked` or `sequenced`.
+    pub ordering: String,
+    /// The cluster time, once the router has learned it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<TimeMs>,
     /// The newest compression dictionary, or 0 before the first.
     pub dictionary: u32,
-    /// `healthy`, `degraded` or `unavailable`. Older routers omit it and the next two fields.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub health: Option<String>,
+    /// `healthy`, `degraded` or `unavailable`.
+    pub health: String,
     /// The shards that cannot serve requests.
-    #[serde(default)]
     pub unavailable_shards: Vec<ShardId>,
     /// One sentence per fault.
-    #[serde(default)]
     pub problems: Vec<String>,
     /// All nodes, ordered by ID.
     pub nodes: Vec<NodeStatus>,
     /// All shards, starting with the system shard.
     pub shards: Vec<ShardStatus>,
-    /// The lag of each replica for which it is known. Older routers omit it.
+    /// The lag of each replica for which it is known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replication: Vec<ReplicaLag>,
 }
@@ -63,7 +58,6 @@ pub struct NodeStatus {
     /// The availability zone, or empty.
     pub zone: String,
     /// Whether its replicas are being moved to other nodes.
-    #[serde(default)]
     pub draining: bool,
     /// Whether the node responded to the router.
     pub reachable: bool,
@@ -103,11 +97,9 @@ pub struct ShardStatus {
     /// The split that created the shard.
     pub split_from: Option<SplitOrigin>,
     /// Whether the shard is the parent or child of a split in progress.
-    #[serde(default)]
     pub splitting: bool,
-    /// Whether it has a quorum and a leader. Older routers omit it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub available: Option<bool>,
+    /// Whether it has a quorum and a leader.
+    pub available: bool,
     /// All replicas, including those that are joining or leaving.
     pub replicas: Vec<ReplicaStatus>,
 }

@@ -21,7 +21,7 @@ pub struct GroupSummary {
     pub name: String,
     /// `reading`, `idle` or `paused`.
     pub state: String,
-    /// The identity that owns the group. Older routers omit it.
+    /// The identity that owns the group.
     pub owner: Option<String>,
     /// Increases whenever the shards are reassigned.
     #[serde(with = "decimal")]

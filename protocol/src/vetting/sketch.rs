@@ -15,7 +15,7 @@ pub struct Sketch {
     /// Which of [`Sketch::ZIP`], [`Sketch::PRICE`] and [`Sketch::STATUS`] it has.
     pub essentials: u8,
     /// Whether it has closed or left the market. This is never set below
-    /// [`Level::ENDINGS`](crate::level::Level::ENDINGS).
+    /// format level 8.
     pub has_ended: bool,
     /// The subjects that the public may not see: one bit each for the listing, its address, its
     /// valuation and its photos.

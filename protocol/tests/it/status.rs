@@ -1,4 +1,4 @@
-//! Statuses keep their JSON form, and require every field that all released routers send.
+//! Statuses keep their JSON form, and require every field that a router always sends.
 
 use platbook_protocol::status::{ClusterStatus, GroupStatus, Renewal};
 use serde::Serialize;
@@ -21,7 +21,7 @@ fn check<T: Serialize + DeserializeOwned>(full: &Value, paths: &[&str], optional
 }
 
 #[test]
-fn a_cluster_status_may_lack_only_the_fields_that_the_first_release_lacked() {
+fn a_cluster_status_may_lack_only_splits_and_moves() {
     let up = json!({
         "id": 1, "address": "a:1", "zone": "", "draining": false, "reachable": true,
         "clock_offset_ms": -3, "read_only": false, "fsyncs": 9, "scrubbed": null, "damage": null,
@@ -40,15 +40,14 @@ fn a_cluster_status_may_lack_only_the_fields_that_the_first_release_lacked() {
         "split_from": {"shard": 1, "seq": "4"}, "splitting": false, "replicas": [running, unknown],
     });
     let status = json!({
-        "cluster": "ab", "incarnation": 1, "epoch": 3, "format": 5, "ordering": "clocked",
+        "cluster": "ab", "incarnation": 1, "epoch": 3, "format": 8, "ordering": "clocked",
         "dictionary": 0, "health": "unavailable", "unavailable_shards": [2], "problems": ["x"],
         "nodes": [up, down], "shards": [shard],
     });
     check::<ClusterStatus>(
         &status,
         &["", "/nodes/0", "/nodes/1", "/shards/0", "/shards/0/replicas/0", "/shards/0/replicas/1"],
-        "format ordering health unavailable_shards problems draining available split_from \
-         splitting change",
+        "split_from change",
     );
 }
 

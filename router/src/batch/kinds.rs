@@ -8,7 +8,6 @@ use bytes::Bytes;
 use platbook_protocol::command::{Outcome, Response};
 use platbook_protocol::coordination::Verdict;
 use platbook_protocol::history::calls::ProposeNamed;
-use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::register::{Admitted, Decision};
@@ -83,23 +82,16 @@ impl Kind for Proposals {
         let Call { shard, deadline, effect, is_waiting } = call;
         // The indices of the items in the last attempt.
         let carried = Mutex::new(Vec::new());
-        let is_named = self.leaders.cluster_view().has_level(Level::ERAS);
         let encode = |deadline_ms| {
             let places: Vec<usize> = (0..items.len()).filter(|at| is_waiting(*at)).collect();
             let ops = places.iter().map(|at| items[*at].as_ref()).collect::<Vec<_>>().concat();
             let count = places.len() as u32;
             *carried.lock().unwrap_or_else(PoisonError::into_inner) = places;
             let propose = Propose { shard, deadline_ms, count, ops: &ops };
-            if !is_named {
-                return Bytes::from(codec::encode(&propose));
-            }
             codec::encode(&ProposeNamed { dictionaries: self.dictionaries.names(), propose }).into()
         };
-        let proposed: Option<Response> = if is_named {
-            self.leaders.write(shard, "propose-named", deadline, effect, encode).await?
-        } else {
-            Some(self.leaders.write(shard, "propose", deadline, effect, encode).await?)
-        };
+        let proposed: Option<Response> =
+            self.leaders.write(shard, "propose-named", deadline, effect, encode).await?;
         let Some(proposed) = proposed else {
             // Sending the same frames again cannot help, whereas the client's retry has new ones.
             let reason = "the cluster does not have this router's compression dictionary".into();

@@ -230,7 +230,7 @@ fn by_id<A: AnswerById>(
 
 fn index(consistency: Consistency) -> usize {
     match consistency {
-        Consistency::Linearizable | Consistency::Lease => 0,
+        Consistency::Linearizable => 0,
         Consistency::Applied => 1,
     }
 }

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platbook_protocol::history::marks::{Marks, marks_of};
-use platbook_protocol::level::Level;
 use platbook_protocol::lineage::{self, CompletedSplit};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -231,7 +230,7 @@ pub(crate) async fn open(
         }
         Live::Yes | Live::Poll(_) => BTreeMap::new(),
     };
-    let mut marks = first_marks(app, query, map, &positions, deadline).await?;
+    let mut marks = first_marks(app, query, &positions, deadline).await?;
     // The first shard without a new position. Reported once every other shard has one.
     let mut too_old = None;
     while Instant::now() < deadline {
@@ -279,7 +278,6 @@ pub(crate) async fn open(
 async fn first_marks(
     app: &App,
     query: &ChangesQuery,
-    map: &ShardMap,
     positions: &BTreeMap<ShardId, Position>,
     deadline: Instant,
 ) -> Result<Marks, Failure> {
@@ -287,10 +285,10 @@ async fn first_marks(
         // The token has been validated.
         Start::Token(text) => Ok(marks_of(text).unwrap_or_default()),
         // These readers wait on the shared tails, and open no stream until a change arrives.
-        Start::Now if map.level >= Level::ERAS => {
+        Start::Now => {
             app.witness.marks(&positions.keys().copied().collect::<Vec<_>>(), deadline).await
         }
-        Start::Now | Start::Beginning | Start::Time(_) => Ok(Marks::new()),
+        Start::Beginning | Start::Time(_) => Ok(Marks::new()),
     }
 }
 

@@ -16,7 +16,6 @@ use platbook_protocol::follow::{FOLLOW_MESSAGE_BYTES_MAX, Follow, FollowMessage,
 use platbook_protocol::history::Era;
 use platbook_protocol::history::calls::{EraStart, FollowEras, era_of_message};
 use platbook_protocol::late::stream::decode_message;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::token::Position;
@@ -126,7 +125,7 @@ pub(crate) struct ShardSource {
 
 /// The result of an attempt at one replica.
 enum Attempt {
-    Open(Messages, Option<Era>),
+    Open(Messages, Era),
     Ended(SourceError),
     Gone { earliest: Seq, newest: Seq },
     Failed(Arc<str>, Option<NodeId>),
@@ -331,7 +330,7 @@ impl ShardSource {
             let Some(link) = self.cluster_view.link(node) else { continue };
             match self.attempt(&link, map.cluster).await {
                 Attempt::Open(open, era) => {
-                    self.era = era;
+                    self.era = Some(era);
                     (self.open, self.node, self.gone_rounds) = (Some(open), Some(node), 0);
                     self.monitor = ReplicaMonitor::new();
                     return Ok(());
@@ -368,14 +367,10 @@ impl ShardSource {
         let from = self.position.clone();
         let slots = self.request.slots;
         let follow = Follow { shard, deadline_ms, from, zips, is_live, with_bodies, slots };
-        let has_eras = self.cluster_view.has_level(Level::ERAS);
-        let (name, request) = if has_eras {
-            ("follow-eras", codec::encode(&FollowEras { era: self.era, follow }).into())
-        } else {
-            ("follow", codec::encode(&follow).into())
-        };
+        let request = codec::encode(&FollowEras { era: self.era, follow }).into();
         let failed = |reason: String| Attempt::Failed(reason.into(), None);
-        let opened = call::open(link, Traffic::Changes, name, Some(cluster), request, deadline);
+        let opened =
+            call::open(link, Traffic::Changes, "follow-eras", Some(cluster), request, deadline);
         let response = match opened.await {
             Ok(response) => response,
             Err(error) => return failed(error.to_string()),
@@ -386,35 +381,25 @@ impl ShardSource {
             Ok(None) => return failed("the response is empty".into()),
             Err(reason) => return Attempt::Failed(reason, None),
         };
-        let mut era = None;
-        let start = if has_eras {
-            match codec::decode::<Result<EraStart, RpcError>>(&first) {
-                Ok(Ok(EraStart::Lost)) => return Attempt::Ended(SourceError::Rewound { shard }),
-                Ok(Ok(EraStart::Found { start, era: found })) => {
-                    era = Some(found);
-                    Ok(Ok(start))
-                }
-                Ok(Err(refusal)) => Ok(Err(refusal)),
-                Err(error) => Err(error),
-            }
-        } else {
-            codec::decode::<Result<FollowStart, RpcError>>(&first)
-        };
-        match start {
-            Ok(Ok(FollowStart::Serving)) => Attempt::Open(messages, era),
-            Ok(Ok(FollowStart::Gone { earliest, newest })) => Attempt::Gone { earliest, newest },
-            Ok(Ok(FollowStart::Future { newest })) => {
-                Attempt::Ended(SourceError::Future { shard, from: self.last_change(), newest })
-            }
-            Ok(Ok(FollowStart::Foreign)) => Attempt::Ended(SourceError::Foreign { shard }),
+        let (start, era) = match codec::decode::<Result<EraStart, RpcError>>(&first) {
+            Ok(Ok(EraStart::Found { start, era })) => (start, era),
+            Ok(Ok(EraStart::Lost)) => return Attempt::Ended(SourceError::Rewound { shard }),
             Ok(Err(refusal)) => {
                 let hint = match &refusal {
                     RpcError::NotLeader { leader, .. } => *leader,
                     _ => None,
                 };
-                Attempt::Failed(refusal.to_string().into(), hint)
+                return Attempt::Failed(refusal.to_string().into(), hint);
             }
-            Err(error) => failed(error.to_string()),
+            Err(error) => return failed(error.to_string()),
+        };
+        match start {
+            FollowStart::Serving => Attempt::Open(messages, era),
+            FollowStart::Gone { earliest, newest } => Attempt::Gone { earliest, newest },
+            FollowStart::Future { newest } => {
+                Attempt::Ended(SourceError::Future { shard, from: self.last_change(), newest })
+            }
+            FollowStart::Foreign => Attempt::Ended(SourceError::Foreign { shard }),
         }
     }
 }

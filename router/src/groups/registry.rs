@@ -1,14 +1,13 @@
 //! Accesses groups in the system shard and verifies their sealed tokens.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use platbook_protocol::group::calls::{ChangeGroup, ReadGroups, RequestGroup};
+use platbook_protocol::group::calls::{ReadGroups, RequestGroup};
 use platbook_protocol::group::owner::{Access, GroupAction, GroupRequest, Requester};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, GROUPS_MAX};
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome};
-use platbook_protocol::level::Level;
+use platbook_protocol::group::{ConsumerGroup, GroupOutcome};
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Token;
 use platbook_protocol::{Seq, ShardId, codec};
@@ -16,7 +15,7 @@ use tokio::time::Instant;
 
 use super::access::refusal;
 use crate::error::Failure;
-use crate::nodes::{ClusterView, Leaders, PossibleEffect};
+use crate::nodes::{Leaders, PossibleEffect};
 use crate::problem::ApiError;
 
 /// Maximum number of cached acknowledgements.
@@ -38,7 +37,6 @@ struct Sealer {
 /// Reads and changes groups.
 pub(crate) struct Registry {
     leaders: Leaders,
-    cluster_view: Arc<ClusterView>,
     /// Cached by group name, so that acknowledgements do not involve the system shard.
     sealers: Mutex<HashMap<String, Sealer>>,
     /// Split points that are known to be acknowledged.
@@ -46,18 +44,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn new(leaders: Leaders, cluster_view: Arc<ClusterView>) -> Registry {
-        Registry {
-            leaders,
-            cluster_view,
-            sealers: Mutex::default(),
-            acknowledged: Mutex::default(),
-        }
-    }
-
-    /// Returns whether the cluster's format level allows owners.
-    pub(crate) fn has_owners(&self) -> bool {
-        self.cluster_view.has_level(Level::GROUP_OWNERS)
+    pub(crate) fn new(leaders: Leaders) -> Registry {
+        Registry { leaders, sealers: Mutex::default(), acknowledged: Mutex::default() }
     }
 
     /// Applies an action to a group, or fails if the requester lacks access. All actions are
@@ -78,14 +66,6 @@ impl Registry {
                 );
                 return Err(ApiError::new(Code::BadGroup, detail));
             }
-            // The earlier command applies only to groups without an owner. Finding an owner
-            // proves that the level was raised after this router last received the map.
-            if !self.has_owners() && requester.may(access, None) {
-                match self.change_unowned(name, change, deadline).await? {
-                    GroupOutcome::Taken(group) if group.owner().is_some() => {}
-                    outcome => return Ok(outcome),
-                }
-            }
         }
         let request = GroupRequest { requester: requester.clone(), action };
         let encode = |deadline_ms| {
@@ -102,20 +82,6 @@ impl Registry {
             }
             outcome => Ok(outcome),
         }
-    }
-
-    async fn change_unowned(
-        &self,
-        name: &str,
-        change: &GroupChange,
-        deadline: Instant,
-    ) -> Result<GroupOutcome, Failure> {
-        let encode = |deadline_ms| {
-            let (name, change) = (name.to_string(), change.clone());
-            codec::encode(&ChangeGroup { deadline_ms, name, change }).into()
-        };
-        let effect = PossibleEffect::default();
-        self.leaders.write(ShardId::SYSTEM, "change-group", deadline, &effect, encode).await
     }
 
     /// Changes a group that must exist.

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use platbook_protocol::agreement::calls::{ComparedRows, ComparisonCursor};
-use platbook_protocol::level::Level;
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::cluster::parse;
-use super::repairs::upgraded_map;
 use crate::app::App;
 use crate::nodes::agreement::compare_page;
 use crate::params::{Deadline, Document};
@@ -36,7 +34,6 @@ pub(crate) async fn compare_rows(
 ) -> Result<Json<ComparedRows>, ApiError> {
     let CompareBody { dry_run, cursor } =
         if body.trim_ascii().is_empty() { CompareBody::default() } else { parse(&body)? };
-    upgraded_map(&app, Level::AGREEMENT, deadline).await?;
     let pause_at = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 3;
     let mut all = ComparedRows { next: Some(cursor.unwrap_or_default()), ..Default::default() };
     while let Some(cursor) = all.next.take() {

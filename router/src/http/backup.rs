@@ -5,8 +5,6 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use platbook_protocol::backup::{OrderingCursor, OrderingExport, OrderingPage, ReadOrderingPage};
-use platbook_protocol::level::Level;
-use platbook_protocol::map::ShardMap;
 use platbook_protocol::ordering::SEQUENCED;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, Slot, codec};
@@ -26,7 +24,7 @@ pub(crate) async fn ordering(
 ) -> Result<Json<OrderingExport>, ApiError> {
     let cursor: OrderingCursor = serde_json::from_slice(&body)
         .map_err(|error| ApiError::new(Code::BadJson, error.to_string()))?;
-    let map = supported_map(&app, deadline).await?;
+    let map = app.shard_map(deadline).await?;
     let page = read_page(&app, &cursor, deadline).await?;
     let cluster = format!("{}-{}", map.cluster, map.incarnation);
     Ok(Json(OrderingExport { cluster, sequenced: is_sequenced(&app).await, page }))
@@ -35,16 +33,6 @@ pub(crate) async fn ordering(
 /// Returns whether the cluster orders messages by sequence number.
 pub(super) async fn is_sequenced(app: &App) -> bool {
     app.ordering.mode().await == SEQUENCED
-}
-
-/// Returns the shard map if its format level supports the export and import of ordering state.
-pub(super) async fn supported_map(app: &App, deadline: Instant) -> Result<Arc<ShardMap>, ApiError> {
-    let map = app.shard_map_for(Level::ORDERING_JOURNAL, deadline).await?;
-    if map.level < Level::ORDERING_JOURNAL {
-        let detail = "this requires format level 3; run `platbook cluster finish-upgrade`";
-        return Err(ApiError::new(Code::EarlierRelease, detail));
-    }
-    Ok(map)
 }
 
 pub(super) async fn read_page(

@@ -10,7 +10,6 @@ use platbook_protocol::checkpoint::{
     ListCheckpoints, ReadCheckpoint,
 };
 use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, codec};
 use serde::{Deserialize, Serialize};
@@ -19,7 +18,7 @@ use tokio::time::Instant;
 
 use super::cluster::parse;
 use crate::app::App;
-use crate::nodes::{Leaders, PossibleEffect};
+use crate::nodes::PossibleEffect;
 use crate::params::{self, Deadline, Document, Segment};
 use crate::problem::ApiError;
 
@@ -28,8 +27,7 @@ pub(crate) struct Names {
     names: Vec<String>,
 }
 
-/// An absent checkpoint is `null` instead of a 404, which a client could not tell from that of an
-/// earlier release or a proxy.
+/// An absent checkpoint is `null` instead of a 404, which a client could not tell from a proxy's.
 #[derive(Serialize)]
 pub(crate) struct Found {
     checkpoint: Option<Shown>,
@@ -54,7 +52,7 @@ pub(crate) async fn list(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
 ) -> Result<Json<Names>, ApiError> {
-    let leaders = leaders(&app, deadline).await?;
+    let leaders = app.shards.leaders();
     let encode = |deadline_ms| codec::encode(&ListCheckpoints { deadline_ms }).into();
     Ok(Json(Names { names: leaders.read(ShardId::SYSTEM, "checkpoints", deadline, encode).await? }))
 }
@@ -128,7 +126,7 @@ pub(super) async fn read(
     name: &str,
     deadline: Instant,
 ) -> Result<Option<Checkpoint>, ApiError> {
-    let leaders = leaders(app, deadline).await?;
+    let leaders = app.shards.leaders();
     let encode =
         |deadline_ms| codec::encode(&ReadCheckpoint { deadline_ms, name: name.into() }).into();
     Ok(leaders.read(ShardId::SYSTEM, "checkpoint", deadline, encode).await?)
@@ -140,7 +138,7 @@ pub(super) async fn compare_and_set(
     change: &CheckpointChange,
     deadline: Instant,
 ) -> Result<bool, ApiError> {
-    let leaders = leaders(app, deadline).await?;
+    let leaders = app.shards.leaders();
     let encode = |deadline_ms| {
         codec::encode(&ChangeCheckpoint { deadline_ms, change: change.clone() }).into()
     };
@@ -156,15 +154,6 @@ pub(super) async fn compare_and_set(
     } else {
         Ok(false)
     }
-}
-
-/// Returns the way to the system shard, if the cluster's format has checkpoints.
-async fn leaders(app: &App, deadline: Instant) -> Result<Leaders, ApiError> {
-    if app.shard_map(deadline).await?.level < Level::CHECKPOINTS {
-        let detail = format!("checkpoints require format level {}", Level::CHECKPOINTS);
-        return Err(ApiError::new(Code::EarlierRelease, detail));
-    }
-    Ok(app.shards.leaders().clone())
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {

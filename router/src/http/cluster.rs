@@ -24,7 +24,7 @@ use super::node_problems::{node_problems, node_progress};
 use super::repairs::clock_reports;
 use crate::app::App;
 use crate::error::Failure;
-use crate::nodes::call::{CallError, call};
+use crate::nodes::call::call;
 use crate::nodes::upgrade;
 use crate::params::{self, Deadline, Document};
 use crate::problem::ApiError;
@@ -68,7 +68,6 @@ pub(crate) async fn status(
     let progress = node_progress(&app, &map, until);
     let (reports, clocks, problems, progress) =
         tokio::join!(reports, clock_reports(&app, &map), problems, progress);
-    let reports = reports?;
     let mut health = Health::assess(&map, &reports);
     health.assess_clocks(&map, &reports, &clocks);
     health.problems.extend(problems);
@@ -85,11 +84,11 @@ pub(crate) async fn status(
     response.cluster = map.cluster.to_string();
     response.incarnation = incarnation;
     response.epoch = map.epoch;
-    response.format = Some(map.level.0);
-    response.ordering = Some(app.ordering.mode().await);
+    response.format = map.level.0;
+    response.ordering = app.ordering.mode().await;
     response.now = app.clock.now();
     response.dictionary = app.cluster_view.dictionary();
-    response.health = Some(health.label().to_string());
+    response.health = health.label().to_string();
     response.unavailable_shards = health.unavailable.into_iter().map(ShardId).collect();
     response.problems = health.problems;
     // `json!` sorts the fields by name, as in all administrative responses.
@@ -102,18 +101,13 @@ async fn node_reports(
     name: &str,
     request: Bytes,
     until: Instant,
-) -> Result<NodeReports, ApiError> {
+) -> NodeReports {
     let ask = async |node: NodeId| {
         let Some(link) = app.cluster_view.link(node) else {
-            return Ok((node, Err("no connection yet".to_string())));
+            return (node, Err("no connection yet".to_string()));
         };
-        match call::<NodeStatus>(&link, name, Some(map.cluster), request.clone(), until).await {
-            Err(CallError::NoSuchCall(_)) if name != "status" => {
-                let detail = format!("node {node} can only hash all of its shards at once");
-                Err(ApiError::new(Code::EarlierRelease, detail))
-            }
-            report => Ok((node, report.map_err(|error| error.to_string()))),
-        }
+        let report = call::<NodeStatus>(&link, name, Some(map.cluster), request.clone(), until);
+        (node, report.await.map_err(|error| error.to_string()))
     };
     let asked: Vec<_> = map.nodes.iter().map(|node| ask(node.id)).collect();
     join_all(asked).await.into_iter().collect()
@@ -176,7 +170,7 @@ fn of_shard(
         split_from: origin
             .map(|origin| SplitOrigin { shard: origin.parent, seq: origin.seq.map(|seq| seq.0) }),
         splitting: map.split_under_way(shard.id).is_some(),
-        available: Some(!health.unavailable.contains(&shard.id.0)),
+        available: !health.unavailable.contains(&shard.id.0),
         replicas: replicas.collect(),
     }
 }

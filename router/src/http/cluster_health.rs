@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_protocol::map::{REPLICAS_WANTED, Replica, Shard, ShardMap};
 use platbook_protocol::replication::{
-    AssessedReplica, NodeProgress, ReplicaLag, ReplicaProgress, ReplicaState, Voting,
-    assess_replicas, broken_links,
+    AssessedReplica, NodeProgress, ReplicaLag, ReplicaState, assess_replicas, broken_links,
 };
 use platbook_protocol::rpc::{NodeStatus, ReplicaStatus};
 use platbook_protocol::time::{CLOCK_ERROR_MS_MAX, TimeAnswer};
@@ -14,17 +13,8 @@ use platbook_protocol::{NodeId, ReplicaId};
 /// The status of each node, or the error of the call.
 pub(super) type NodeReports = BTreeMap<NodeId, Result<NodeStatus, String>>;
 
-/// A node of an earlier release reports only indexes. Statuses are not simultaneous, so this many
-/// entries do not count as lag.
-const UNTIMED_LAG_ENTRIES_MAX: u64 = 256;
-
 /// The progress of the replicas, as their nodes report it.
-#[derive(Debug, Default)]
-pub(super) struct ProgressReports {
-    pub(super) by_node: BTreeMap<NodeId, NodeProgress>,
-    /// The nodes that do not know the call.
-    pub(super) earlier_releases: BTreeSet<NodeId>,
-}
+pub(super) type ProgressReports = BTreeMap<NodeId, NodeProgress>;
 
 /// The faults of a cluster.
 #[derive(Debug, Default)]
@@ -59,12 +49,10 @@ impl Health {
         &mut self,
         map: &ShardMap,
         reports: &NodeReports,
-        ProgressReports { mut by_node, earlier_releases }: ProgressReports,
+        mut by_node: ProgressReports,
     ) -> Vec<ReplicaLag> {
-        for (id, status) in reports.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))) {
-            if earlier_releases.contains(&id) {
-                by_node.insert(id, progress_by_indexes(status, reports));
-            } else if !by_node.contains_key(&id) {
+        for (id, status) in reports {
+            if status.is_ok() && !by_node.contains_key(id) {
                 self.problems.push(format!("node {id} did not report the lag of its replicas"));
             }
         }
@@ -177,27 +165,6 @@ fn is_outdated(shard: &Shard, node: NodeId, reports: &NodeReports) -> bool {
     all.any(|other| other.role == "leader" && other.term > own.term)
 }
 
-/// Infers the progress of a node of an earlier release from the applied indexes of all nodes.
-fn progress_by_indexes(node: &NodeStatus, reports: &NodeReports) -> NodeProgress {
-    let infer = |own: &ReplicaStatus| {
-        let all = reports.values().flatten().flat_map(|other| &other.replicas);
-        let applied = all.filter(|other| other.shard == own.shard).map(|other| other.applied);
-        let lag_entries = applied.max().map(|newest| newest.saturating_sub(own.applied));
-        let state = if own.fault.is_some() {
-            ReplicaState::Stopped
-        } else if own.leader.is_none() {
-            ReplicaState::Disconnected
-        } else if lag_entries > Some(UNTIMED_LAG_ENTRIES_MAX) {
-            ReplicaState::Behind
-        } else {
-            ReplicaState::Current
-        };
-        let voting = if own.role == "learner" { Voting::No } else { Voting::Yes };
-        (own.replica, ReplicaProgress { state, voting, lag_entries, lag_ms: None })
-    };
-    NodeProgress { own: node.replicas.iter().map(infer).collect(), ..NodeProgress::default() }
-}
-
 /// Describes the error of a clock in the largest unit that gives at least two.
 fn shown(offset_ms: i64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
@@ -229,20 +196,19 @@ fn running<'a>(replica: &Replica, reports: &'a NodeReports) -> Option<&'a Replic
 mod tests {
     use platbook_protocol::Seq;
     use platbook_protocol::map::{ClusterId, Node};
+    use platbook_protocol::replication::{ReplicaProgress, Voting};
 
     use super::*;
 
-    /// Assesses three nodes that report no progress. Shard 1 on node 3 is at `applied`, of 586.
-    fn problems(applied: u64, earlier_releases: &[u64]) -> Vec<String> {
-        let (map, reports) = cluster(applied);
-        let earlier_releases = earlier_releases.iter().copied().map(NodeId).collect();
-        let progress = ProgressReports { earlier_releases, ..ProgressReports::default() };
-        let mut health = Health::assess(&map, &reports);
-        health.assess_progress(&map, &reports, progress);
-        health.problems
+    /// Returns the report of a node whose replicas are all current.
+    fn current(node: &NodeStatus) -> NodeProgress {
+        let (state, voting) = (ReplicaState::Current, Voting::Yes);
+        let progress = ReplicaProgress { state, voting, lag_entries: Some(0), lag_ms: None };
+        let own = node.replicas.iter().map(|own| (own.replica, progress)).collect();
+        NodeProgress { own, ..NodeProgress::default() }
     }
 
-    fn cluster(applied: u64) -> (ShardMap, NodeReports) {
+    fn cluster() -> (ShardMap, NodeReports) {
         let node = |id| Node { id: NodeId(id), address: id.to_string(), zone: String::new() };
         let map = ShardMap::initial(ClusterId(1), (1..=3).map(node).collect(), 1);
         let replica = |shard: &Shard, node: NodeId| ReplicaStatus {
@@ -252,7 +218,7 @@ mod tests {
             term: 1,
             leader: Some(NodeId(1)),
             last_log: 586,
-            applied: if (shard.id.0, node.0) == (1, 3) { applied } else { 586 },
+            applied: 586,
             seq: Seq(0),
             fault: None,
             content: None,
@@ -272,20 +238,20 @@ mod tests {
 
     #[test]
     fn a_deposed_leader_does_not_discredit_its_successor() {
-        let (map, mut reports) = cluster(586);
+        let (map, mut reports) = cluster();
         for replica in &mut reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().replicas {
             (replica.role, replica.term) = ("leader".to_string(), 2);
         }
         let mut progress = ProgressReports::default();
         for (id, status) in &reports {
-            let mut report = progress_by_indexes(status.as_ref().unwrap(), &reports);
+            let mut report = current(status.as_ref().unwrap());
             if *id == NodeId(1) {
                 report.own.values_mut().for_each(|own| own.state = ReplicaState::Disconnected);
                 let lost = *report.own.values().next().unwrap();
                 let all = map.shards.iter().flat_map(|shard| &shard.replicas);
                 report.followers = all.map(|replica| (replica.id, lost)).collect();
             }
-            progress.by_node.insert(*id, report);
+            progress.insert(*id, report);
         }
         let mut health = Health::default();
         health.assess_progress(&map, &reports, progress);
@@ -295,13 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_earlier_releases_are_judged_by_their_indexes() {
-        assert!(problems(580, &[1, 2, 3]).is_empty());
-        assert_eq!(problems(1, &[1, 2, 3]), ["shard 1 is behind on node 3: it lacks 585 entries"]);
-    }
-
-    #[test]
     fn unknown_lag_is_not_healthy() {
-        assert_eq!(problems(586, &[1, 2]), ["node 3 did not report the lag of its replicas"]);
+        let (map, reports) = cluster();
+        let first_two = reports.values().flatten().take(2);
+        let progress = first_two.map(|status| (status.node, current(status))).collect();
+        let mut health = Health::assess(&map, &reports);
+        health.assess_progress(&map, &reports, progress);
+        assert_eq!(health.problems, ["node 3 did not report the lag of its replicas"]);
     }
 }

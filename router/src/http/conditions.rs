@@ -6,12 +6,9 @@
 
 use http::{HeaderMap, HeaderName, header};
 use platbook_protocol::Revision;
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{IF_ABSENT, IF_PRESENT};
-use tokio::time::Instant;
 
-use crate::app::App;
 use crate::problem::ApiError;
 
 /// Maximum number of entity tags in `If-Match`. Each one may cost a write attempt.
@@ -51,19 +48,6 @@ impl Condition {
                 let detail = "if-match and if-none-match cannot be combined in a write";
                 Err(ApiError::new(Code::BadHeader, detail))
             }
-        }
-    }
-
-    /// Rejects `*` until the cluster upgrade is finished, because older nodes do not support it.
-    pub(crate) async fn check_level(&self, app: &App, deadline: Instant) -> Result<(), ApiError> {
-        let is_open = matches!(self.first, Some(IF_ABSENT | IF_PRESENT));
-        match is_open && app.shard_map(deadline).await?.level < Level::OPEN_CONDITIONS {
-            true => {
-                let detail = "if-match, if-none-match: `*` requires a finished cluster upgrade; \
-                     run `platbook cluster finish-upgrade`";
-                Err(ApiError::new(Code::BadHeader, detail))
-            }
-            false => Ok(()),
         }
     }
 

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use platbook_protocol::ShardId;
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
 use platbook_protocol::token::{Position, Token};
@@ -42,12 +41,6 @@ pub(crate) async fn get(
     let map = app.shard_map(deadline).await?;
     if map.shard(shard).is_none() {
         return Err(ApiError::new(Code::BadQuery, format!("shard {shard} does not exist")));
-    }
-    if cursor.is_some()
-        && app.shard_map_for(Level::RESUMABLE_SCANS, deadline).await?.level < Level::RESUMABLE_SCANS
-    {
-        let detail = "`cursor` requires format level 3: run `platbook cluster finish-upgrade`";
-        return Err(ApiError::new(Code::EarlierRelease, detail));
     }
     // Client generators do not support NDJSON, so the same lines are also offered as text.
     let media_type = match params::list(&headers, &header::ACCEPT).ok().flatten() {

@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord, SavedRegister};
-use platbook_protocol::correction::Lowering;
 use platbook_protocol::future::future_time;
-use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::{ShardId, Slot, TimeMs};
 use serde::Serialize;
@@ -46,7 +44,6 @@ pub(super) async fn find(
     app: &App,
     cursor: Option<OrderingCursor>,
     now: TimeMs,
-    level: Level,
     deadline: Instant,
 ) -> Result<Found, Failure> {
     let mut found = Found::default();
@@ -54,10 +51,8 @@ pub(super) async fn find(
     if is_sequenced(app).await {
         return Ok(found);
     }
-    let future = |SavedRegister { upsert, delete, revision, .. }| match level >= Level::FUTURE_TIMES
-    {
-        true => future_time((upsert, delete), revision.time(), now),
-        false => Lowering::of_shard(now, None).future(upsert, delete),
+    let future = |SavedRegister { upsert, delete, revision, .. }| {
+        future_time((upsert, delete), revision.time(), now)
     };
     let pause_at = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
     let from_slot = |first| OrderingCursor::start(first, u16::MAX);

@@ -202,7 +202,7 @@ async fn start(
 }
 
 /// Reads a group that the requester is about to seek or delete. The system shard repeats the check
-/// for the change itself; this one also covers dry runs and format levels without owners.
+/// for the change itself; this one also covers dry runs.
 async fn controlled(
     app: &App,
     name: &str,
@@ -211,8 +211,7 @@ async fn controlled(
 ) -> Result<Option<ConsumerGroup>, ApiError> {
     let group = app.groups.read(Some(name), deadline).await?.pop().map(|(_, group)| group);
     let owner = group.as_ref().and_then(ConsumerGroup::owner);
-    let adopts =
-        app.groups.has_owners() && group.as_ref().is_some_and(|one| one.is_adopted_by(requester));
+    let adopts = group.as_ref().is_some_and(|one| one.is_adopted_by(requester));
     if adopts || requester.may(Access::Control, owner) {
         return Ok(group);
     }
@@ -375,11 +374,6 @@ pub(crate) async fn set_owner(
     if let Some(owner) = owner.as_ref().filter(|owner| !is_identity(owner)) {
         let detail = format!("invalid owner `{owner}`: use cert:SPIFFE_ID or token:ISSUER#SUBJECT");
         return Err(ApiError::new(Code::BadGroup, detail));
-    }
-    app.shard_map_for(platbook_protocol::level::Level::GROUP_OWNERS, deadline).await?;
-    if !app.groups.has_owners() {
-        let detail = "group owners require format level 5; run `platbook cluster finish-upgrade`";
-        return Err(ApiError::new(Code::EarlierRelease, detail));
     }
     let action = GroupAction::SetOwner(owner);
     let group = app.groups.change_present(&name, &requester, action, deadline).await?;

@@ -10,7 +10,6 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
 use platbook_parser::forward::{Forwarded, decode_forwarded};
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::vetting::Policy;
 use platbook_server::Messages;
@@ -33,9 +32,6 @@ pub(crate) async fn post(
     let deadline = params::deadline(&headers, &app.limits)?;
     app.ordering.verify().await?;
     let times = times(&app, &headers, deadline).await?;
-    if app.shard_map(deadline).await?.level < Level::WRITE_KEYS {
-        return Err(incompatible("the cluster's format level is below 5"));
-    }
     // The body is held as a whole, so a larger one could never get its memory.
     let bytes_max = app.limits.body_bytes_max.min(app.limits.request_bytes_in_flight_max);
     let reader = BodyReader::try_new(&app, &headers, body, bytes_max, deadline)?;

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use super::cluster_health::ProgressReports;
 use crate::app::App;
-use crate::nodes::call::{CallError, call};
+use crate::nodes::call::call;
 
-/// Returns one sentence per fault. A node that fails to respond adds none: either its status shows
-/// it as unreachable, or it runs an earlier release.
+/// Returns one sentence per fault. A node that fails to respond adds none, because its status
+/// shows it as unreachable.
 pub(super) async fn node_problems(app: &App, map: &ShardMap, until: Instant) -> BTreeSet<String> {
     let asked = map.nodes.iter().map(|node| async move {
         let link = app.cluster_view.link(node.id)?;
@@ -41,15 +41,8 @@ pub(super) async fn node_progress(app: &App, map: &ShardMap, until: Instant) -> 
     let asked = map.nodes.iter().map(|node| async move {
         let link = app.cluster_view.link(node.id)?;
         let request = Bytes::from(codec::encode(&()));
-        Some((node.id, call(&link, "progress", Some(map.cluster), request, until).await))
+        let progress = call(&link, "progress", Some(map.cluster), request, until).await.ok()?;
+        Some((node.id, progress))
     });
-    let mut reports = ProgressReports::default();
-    for (id, response) in join_all(asked).await.into_iter().flatten() {
-        match response {
-            Ok(report) => _ = reports.by_node.insert(id, report),
-            Err(CallError::NoSuchCall(_)) => _ = reports.earlier_releases.insert(id),
-            Err(_) => {}
-        }
-    }
-    reports
+    join_all(asked).await.into_iter().flatten().collect()
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::Uri;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::Node;
 use platbook_protocol::placement::{GetPlan, Order, Plan, PlannedStep, StepKind};
 use platbook_protocol::problem::Code;
@@ -104,7 +103,6 @@ pub(crate) async fn split(
 
 /// Executes a placement command. Commands are idempotent.
 async fn order(app: &App, deadline: Instant, order: Order) -> Result<Response, ApiError> {
-    check_level(app, deadline).await?;
     let (effect, request) = (PossibleEffect::default(), codec::encode(&order));
     let leaders = app.shards.leaders();
     let ordered = leaders
@@ -115,17 +113,6 @@ async fn order(app: &App, deadline: Instant, order: Order) -> Result<Response, A
     // Wait for the new map so that later requests see it. The command is committed either way.
     let _shown = tokio::time::timeout_at(deadline, app.cluster_view.reached(epoch)).await;
     Ok(axum::Json(json!({"epoch": epoch})).into_response())
-}
-
-async fn check_level(app: &App, deadline: Instant) -> Result<(), ApiError> {
-    match app.shard_map_for(Level::TRANSITIONS, deadline).await?.level >= Level::TRANSITIONS {
-        true => Ok(()),
-        false => {
-            let detail = "placement changes require a finished upgrade: upgrade all nodes, then \
-                 run `platbook cluster finish-upgrade`";
-            Err(ApiError::new(Code::EarlierRelease, detail))
-        }
-    }
 }
 
 /// `GET /v1/cluster/plan?steps=n`: returns the running moves and the next planned ones.
@@ -144,7 +131,6 @@ pub(crate) async fn plan(
             }
         }
     }
-    check_level(&app, deadline).await?;
     let request = codec::encode(&GetPlan { steps_max });
     let leaders = app.shards.leaders();
     let asked = leaders.read(ShardId::SYSTEM, "plan", deadline, |_| request.clone().into());

@@ -26,11 +26,14 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
     if let Some(cause) = app.cluster_view.obstacle(false) {
         return ApiError::new(Code::NotReady, cause).into_response();
     }
-    match app.is_ready() {
-        true => "ready\n".into_response(),
-        false => ApiError::new(Code::NotReady, "the router has no shard map yet or is draining")
-            .into_response(),
+    if app.is_ready() {
+        return "ready\n".into_response();
     }
+    let cause = match app.cluster_view.map() {
+        Some(_) => "the router is draining".to_string(),
+        None => app.cluster_view.why_no_map(),
+    };
+    ApiError::new(Code::NotReady, cause).into_response()
 }
 
 /// `GET /metrics`: returns metrics in the Prometheus text format.
@@ -50,7 +53,7 @@ pub(crate) async fn version() -> axum::Json<serde_json::Value> {
         "version": env!("CARGO_PKG_VERSION"),
         "build": platbook_server::BUILD,
         "protocol": PROTOCOL_VERSION,
-        "format": Levels::OWN.newest.0,
-        "oldest_format": Levels::OWN.oldest.0,
+        "format": Levels::READ.newest.0,
+        "oldest_format": Levels::READ.oldest.0,
     }))
 }

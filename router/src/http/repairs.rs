@@ -11,7 +11,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_parser::{Prepared, PreparedBody};
 use platbook_protocol::backup::OrderingCursor;
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{Message, Upsert, Version};
@@ -74,7 +73,7 @@ pub(crate) async fn repair_clock(
 ) -> Result<Response, ApiError> {
     let RepairClockBody { dry_run, cursor } =
         if body.trim_ascii().is_empty() { RepairClockBody::default() } else { parse(&body)? };
-    let map = upgraded_map(&app, Level::REPAIRS, deadline).await?;
+    let map = app.shard_map(deadline).await?;
     let reports = clock_reports(&app, &map).await;
     // The nodes learn of a correction some seconds before this router does, and a search by
     // the wrong time would find nothing.
@@ -83,19 +82,16 @@ pub(crate) async fn repair_clock(
     };
     let wrong = reports.into_iter().flat_map(|report| report.wrong_horizons);
     let repaired = wrong.map(|(shard, _)| shard).filter(|_| cursor.is_none()).collect();
-    let is_reported = map.level >= Level::FUTURE_TIMES;
     if cursor.is_none() && !dry_run {
         // Every shard decides for itself, because its leader may be missing from the reports.
-        let begin = is_reported.then_some(Repair::BeginTimeCheck);
-        let repairs: Vec<Repair> = [Repair::ResetHorizons].into_iter().chain(begin).collect();
+        let repairs = [Repair::ResetHorizons, Repair::BeginTimeCheck];
         in_every_shard(&app, &map, &repairs, deadline).await?;
     }
-    let found = future_times::find(&app, cursor, now, map.level, deadline).await?;
+    let found = future_times::find(&app, cursor, now, deadline).await?;
     if !dry_run && !found.listings.is_empty() {
-        upgraded_map(&app, Level::LOWERED_TIMES, deadline).await?;
         future_times::lower(&app, &found.listings, deadline).await?;
     }
-    if !dry_run && is_reported && found.next.is_none() {
+    if !dry_run && found.next.is_none() {
         let map = app.shard_map(deadline).await?;
         in_every_shard(&app, &map, &[Repair::EndTimeCheck { remaining: None }], deadline).await?;
     }
@@ -142,7 +138,6 @@ pub(crate) async fn republish(
         return Err(ApiError::new(Code::TooManyIds, detail));
     }
     let ids = ids.iter().map(|id| params::listing_id(id)).collect::<Result<Vec<_>, _>>()?;
-    upgraded_map(&app, Level::REPAIRS, deadline).await?;
     let results = stream::iter(ids.clone()).map(|id| republish_one(&app, id, deadline));
     let results: Vec<Republished> = results.buffered(CONCURRENCY).try_collect().await?;
     let with = |wanted: Republished| {
@@ -206,18 +201,4 @@ async fn repetition(
             return Ok(Some(Delivery { mode, ..Delivery::new(prepared, true) }));
         }
     }
-}
-
-pub(super) async fn upgraded_map(
-    app: &App,
-    level: Level,
-    deadline: Instant,
-) -> Result<Arc<ShardMap>, ApiError> {
-    let map = app.shard_map_for(level, deadline).await?;
-    if map.level < level {
-        let detail =
-            format!("repairs require format level {level}: run `platbook cluster finish-upgrade`");
-        return Err(ApiError::new(Code::EarlierRelease, detail));
-    }
-    Ok(map)
 }

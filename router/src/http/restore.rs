@@ -7,7 +7,6 @@
 //! A request may name its *source*. The first source is recorded before any of its data is written,
 //! and requests that name another one are refused.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -21,17 +20,16 @@ use platbook_protocol::backup::{
 };
 use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::GroupAction;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
-use platbook_protocol::rpc::{MapPut, PutMap};
+use platbook_protocol::rpc::MapPut;
 use platbook_protocol::token::TokenError;
 use platbook_protocol::{ShardId, SlotRange, codec};
 use platbook_server::{Caller, Grant, Permission};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::backup::{is_sequenced, read_page, supported_map};
+use super::backup::{is_sequenced, read_page};
 use super::restore_record::{self, RestoreRecord, SOURCE_BYTES_MAX};
 use super::restore_source;
 use crate::app::App;
@@ -93,7 +91,6 @@ async fn status(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
 ) -> Result<Json<StatusResponse>, ApiError> {
-    supported_map(&app, deadline).await?;
     // Read the map last, so that restored listings are never seen without the restore.
     let has_listings = has_listings(&app, deadline).await?;
     let (map, record) = restore_point(&app, None, deadline).await?;
@@ -116,7 +113,6 @@ pub(crate) async fn begin(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
 ) -> Result<Json<StatusResponse>, ApiError> {
-    supported_map(&app, deadline).await?;
     loop {
         let (map, _) = restore_point(&app, None, deadline).await?;
         if map.is_restoring() {
@@ -126,7 +122,7 @@ pub(crate) async fn begin(
             let detail = "the cluster has listings already; restore into an empty one";
             return Err(ApiError::new(Code::PreconditionFailed, detail));
         }
-        put_map(&app, next_incarnation(&map), deadline).await?;
+        put_next_incarnation(&app, &map, deadline).await?;
     }
 }
 
@@ -136,7 +132,6 @@ pub(crate) async fn finish(
     headers: HeaderMap,
     Deadline(deadline): Deadline,
 ) -> Result<Json<StatusResponse>, ApiError> {
-    supported_map(&app, deadline).await?;
     let source = source(&headers)?;
     loop {
         let (map, record) = restore_point(&app, None, deadline).await?;
@@ -160,7 +155,7 @@ pub(crate) async fn finish(
         let setting = restore_record::encode(&next, record.source.as_deref(), &end)
             .or_else(|_| restore_record::encode(&next, None, &end));
         restore_point(&app, Some(setting.map_err(unrecordable)?), deadline).await?;
-        put_map(&app, next, deadline).await?;
+        put_next_incarnation(&app, &map, deadline).await?;
     }
 }
 
@@ -172,15 +167,9 @@ pub(super) async fn claim(
     deadline: Instant,
 ) -> Result<(), ApiError> {
     let Some(source) = source(headers)? else { return Ok(()) };
-    let (mut map, mut record) = restore_point(app, None, deadline).await?;
-    let is_open = map.is_restoring() && record.source.is_none();
-    if is_open && map.level >= Level::CHECKPOINTS {
+    let (map, mut record) = restore_point(app, None, deadline).await?;
+    if map.is_restoring() && record.source.is_none() {
         record.source = Some(restore_source::claim(app, &map, source, deadline).await?);
-    } else if is_open && map.level >= Level::RESTORE_IDENTITY {
-        let setting = restore_record::encode(&map, Some(source), &BTreeMap::new());
-        // If two sources are recorded at once, the later one wins. Clients therefore send an empty
-        // batch first and pause before they send data.
-        (map, record) = restore_point(app, Some(setting.map_err(unrecordable)?), deadline).await?;
     }
     if !map.is_restoring() {
         let detail = "no restore is in progress; another process may have finished it";
@@ -215,15 +204,15 @@ fn next_incarnation(map: &ShardMap) -> ShardMap {
 }
 
 /// Proposes the successor of a map. The caller reads the map again to learn the outcome.
-async fn put_map(app: &App, map: ShardMap, deadline: Instant) -> Result<MapPut, Failure> {
-    let expected_epoch = map.epoch - 1;
-    // Earlier nodes have only the general call, which they refuse a router's certificate.
-    let (call, request) = match map.level >= Level::RESTORE_IDENTITY {
-        true => ("next-incarnation", codec::encode(&expected_epoch)),
-        false => ("put-map", codec::encode(&PutMap { expected_epoch, map })),
-    };
+async fn put_next_incarnation(
+    app: &App,
+    map: &ShardMap,
+    deadline: Instant,
+) -> Result<MapPut, Failure> {
+    let request = codec::encode(&map.epoch);
     let leaders = app.shards.leaders();
-    let put = leaders.read(ShardId::SYSTEM, call, deadline, |_| request.clone().into());
+    let put =
+        leaders.read(ShardId::SYSTEM, "next-incarnation", deadline, |_| request.clone().into());
     put.await.map_err(|failure| Failure::Unknown {
         shard: ShardId::SYSTEM,
         reason: failure.to_string().into(),

@@ -21,7 +21,6 @@ use platbook_protocol::vetting::Policy;
 use platbook_protocol::{TimeMs, codec};
 use tokio::time::Instant;
 
-use super::backup::supported_map;
 use super::body::BodyReader;
 use super::restore;
 use super::writes::write_in_own_task;
@@ -60,7 +59,7 @@ pub(crate) async fn post(
     body: Body,
 ) -> Result<Json<Vec<Rejection>>, ApiError> {
     let deadline = params::deadline(&headers, &app.limits)?;
-    supported_map(&app, deadline).await?;
+    app.shard_map(deadline).await?;
     app.ordering.check(deadline).await?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.body_bytes_max, deadline)?;
     let (bytes, _memory) = reader.whole().await?;

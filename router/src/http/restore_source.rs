@@ -4,7 +4,6 @@
 //! [setting](super::restore_record), which therefore takes precedence.
 
 use platbook_protocol::checkpoint::{Checkpoint, CheckpointChange};
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
@@ -50,7 +49,7 @@ pub(super) async fn read(
     deadline: Instant,
 ) -> Result<Option<String>, ApiError> {
     let has_restore = map.is_restoring() || record.end.is_some();
-    if record.source.is_some() || !has_restore || map.level < Level::CHECKPOINTS {
+    if record.source.is_some() || !has_restore {
         return Ok(record.source.clone());
     }
     let Some(stored) = checkpoints::read(app, NAME, deadline).await? else { return Ok(None) };

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
 
@@ -28,11 +27,7 @@ pub(crate) async fn declare(
     Document(body): Document,
 ) -> Result<Json<Incarnation>, ApiError> {
     let ended: Incarnation = parse(&body)?;
-    let map = app.shard_map_for(Level::ERAS, deadline).await?;
-    if map.level < Level::ERAS {
-        let detail = format!("declaring a rewind requires format level {}", Level::ERAS);
-        return Err(ApiError::new(Code::EarlierRelease, detail));
-    }
+    let map = app.shard_map(deadline).await?;
     if ended.incarnation > map.incarnation {
         let detail = format!("the cluster has incarnation {}", map.incarnation);
         return Err(ApiError::new(Code::PreconditionFailed, detail));

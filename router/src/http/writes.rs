@@ -10,7 +10,6 @@ use platbook_parser::{Prepared, Warning};
 use platbook_protocol::conditional::{Ruling, WriteKey};
 use platbook_protocol::coordination::Verdict;
 use platbook_protocol::future::LEEWAY_MS;
-use platbook_protocol::level::Level;
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::problem::{Code, Outcome};
 use platbook_protocol::vetting::Policy;
@@ -50,7 +49,6 @@ pub(crate) async fn put(
     let condition = Condition::parse(&headers)?;
     app.ordering.verify().await?;
     app.preparer.check_condition(condition.first)?;
-    condition.check_level(&app, deadline).await?;
     let clocks = app.preparer.clocks(times(&app, &headers, deadline).await?)?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.listing_bytes_max, deadline)
         .map_err(as_listing)?;
@@ -78,7 +76,6 @@ pub(crate) async fn delete(
     let condition = Condition::parse(&headers)?;
     app.ordering.verify().await?;
     app.preparer.check_condition(condition.first)?;
-    condition.check_level(&app, deadline).await?;
     let prepared =
         Prepared::delete(id, app.preparer.clocks(times(&app, &headers, deadline).await?)?);
     write_if(&app, &headers, Delivery::new(prepared, true), condition, deadline).await
@@ -113,8 +110,6 @@ pub(crate) async fn write_in_own_task(
 ) -> Result<Vec<WriteResult>, JoinError> {
     let owned = app.clone();
     let task = tokio::spawn(contained(within(Traces::current(), async move {
-        // The fallback level is harmless, because nothing can be written without a map.
-        let level = owned.shard_map(deadline).await.map_or(Level::FIRST, |map| map.level);
         if !deliveries.is_empty()
             && let Err(failure) = owned.ordering.check(deadline).await
         {
@@ -124,7 +119,7 @@ pub(crate) async fn write_in_own_task(
             true => Some(u64::MAX),
             false => Some(owned.limits.sent_ahead_ms_max).filter(|ms| *ms > LEEWAY_MS),
         };
-        let adapt = |delivery| Delivery { leeway_ms, ..delivery }.at_level(level);
+        let adapt = |delivery| Delivery { leeway_ms, ..delivery };
         let deliveries = deliveries.into_iter().map(adapt).collect();
         let endings = write_vetted(&owned, deliveries, deadline).await;
         drop(held);

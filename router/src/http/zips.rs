@@ -19,7 +19,6 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::history::marks::with_marks;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::scan::Rescan;
@@ -92,8 +91,8 @@ struct ZipRead {
     zip: Zip,
     query: ZipQuery,
     spelling: Arc<str>,
-    /// The eras of the state that was read last, from format level 6 on.
-    eras: Option<ZipEras>,
+    /// The eras of the state that was read last.
+    eras: ZipEras,
     deadline: Instant,
 }
 
@@ -107,7 +106,7 @@ impl ZipRead {
     ) -> Result<ZipRead, ApiError> {
         let shard = shard_of(&map, &zip)?;
         let spelling = query.spelling();
-        Ok(ZipRead { app, map, shard, zip, query, spelling, eras: None, deadline })
+        Ok(ZipRead { app, map, shard, zip, query, spelling, eras: ZipEras::default(), deadline })
     }
 
     async fn respond(
@@ -151,7 +150,7 @@ impl ZipRead {
         };
         let (scan, previous) = self.scan().await?;
         let state = scan.state;
-        self.eras = scan.eras.filter(|_| self.map.level >= Level::ERAS);
+        self.eras = scan.eras;
         if self.is_unmodified(if_none_match, &state) {
             return Ok(self.not_modified(&state));
         }
@@ -207,7 +206,7 @@ impl ZipRead {
 
     fn version(&self, state: &ZipState) -> ZipVersion {
         // After a rewind, the same sequence number is in another era.
-        let era = u64::from(self.eras.unwrap_or_default().zip.0);
+        let era = u64::from(self.eras.zip.0);
         ZipVersion { history: etag::history_of(&self.map) ^ era, seq: state.seq }
     }
 
@@ -223,13 +222,7 @@ impl ZipRead {
                 codec::encode(&ReadZipState { shard, deadline_ms, consistency, zip }).into()
             };
             let leaders = self.app.shards.leaders();
-            let response = if self.map.level >= Level::ERAS {
-                let read = leaders.read(shard, "zip-eras", self.deadline, encode).await;
-                read.map(|(state, eras): (ZipState, ZipEras)| (state, Some(eras)))
-            } else {
-                let read = leaders.read(shard, "zip-state", self.deadline, encode).await;
-                read.map(|state: ZipState| (state, None))
-            };
+            let response = leaders.read(shard, "zip-eras", self.deadline, encode).await;
             match response {
                 Err(split @ Failure::Split { .. }) => self.follow(split).await?,
                 response => {
@@ -300,7 +293,7 @@ impl ZipRead {
             shards: [(self.shard, Position::Follow { seq: state.shard_seq })].into(),
         };
         // A token of one shard is far shorter than the limit.
-        let marks = self.eras.map(|eras| (self.shard, eras.shard)).into_iter().collect();
+        let marks = [(self.shard, self.eras.shard)].into();
         set("platbook-token", with_marks(token.encode().unwrap_or_default(), &marks));
         set("vary", "accept, accept-encoding".to_string());
         // May be stored, but must be revalidated before every use.

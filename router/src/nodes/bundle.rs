@@ -127,10 +127,7 @@ async fn send(calls: Vec<Queued>) {
 async fn exchange(attempt: Attempt, request: Bytes, waiting: &mut Waiting) -> Reply {
     let Attempt { link, cluster, deadline } = attempt;
     let opened = open(&link, Traffic::Calls, "bundle", Some(cluster), request, deadline).await;
-    let mut body = match opened {
-        Err(CallError::NoSuchCall(_)) => return Ok(None),
-        opened => opened?.into_body(),
-    };
+    let mut body = opened?.into_body();
     let mut held = BytesMut::new();
     // Reading to the end avoids resetting the stream.
     while let Some(frame) =
@@ -183,7 +180,6 @@ mod tests {
     /// Makes three calls at once, of which the last two are bundled. The node responds to the
     /// bundle byte by byte, and ends the response only if `is_ended`.
     async fn outcomes(
-        status: u16,
         replies: &[(u32, Result<u32, RpcError>)],
         is_ended: bool,
     ) -> Vec<Result<u32, CallError>> {
@@ -192,14 +188,14 @@ mod tests {
             push_reply(*index, &codec::encode(response), &mut bytes);
         }
         let service = service_fn(move |request: Request<Incoming>| {
-            let (status, bytes, is_ended) = match request.uri().path() {
-                "/rpc/bundle" => (status, bytes.clone(), is_ended),
-                _ => (200, codec::encode(&Ok::<_, RpcError>(ALONE)), true),
+            let (bytes, is_ended) = match request.uri().path() {
+                "/rpc/bundle" => (bytes.clone(), is_ended),
+                _ => (codec::encode(&Ok::<_, RpcError>(ALONE)), true),
             };
             let bytes = stream::iter(bytes).chain(stream::pending().take(usize::from(!is_ended)));
             let frames =
                 bytes.map(|byte| Ok::<_, Infallible>(Frame::data(Bytes::from(vec![byte]))));
-            std::future::ready(Response::builder().status(status).body(StreamBody::new(frames)))
+            std::future::ready(Response::builder().body(StreamBody::new(frames)))
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let link = Link::start(&listener.local_addr().unwrap().to_string(), Dialer::default());
@@ -219,16 +215,11 @@ mod tests {
     #[tokio::test]
     async fn each_call_of_a_bundle_has_its_own_outcome() {
         let busy = || RpcError::Overloaded { retry_after_ms: 1 };
-        let found = outcomes(200, &[(1, Ok(7)), (0, Err(busy()))], false).await;
+        let found = outcomes(&[(1, Ok(7)), (0, Err(busy()))], false).await;
         assert_eq!(found, [Err(busy().into()), Ok(7)], "replies do not wait for the end");
-        let found = outcomes(200, &[(1, Ok(7))], true).await;
+        let found = outcomes(&[(1, Ok(7))], true).await;
         assert!(matches!(found[..], [Err(CallError::Broken(_)), Ok(7)]), "{found:?}");
-        let found = outcomes(200, &[(WHOLE_BUNDLE, Err(busy()))], true).await;
+        let found = outcomes(&[(WHOLE_BUNDLE, Err(busy()))], true).await;
         assert_eq!(found, [Err(busy().into()), Err(busy().into())]);
-    }
-
-    #[tokio::test]
-    async fn a_node_without_bundles_receives_the_calls_one_by_one() {
-        assert_eq!(outcomes(404, &[], true).await, [Ok(ALONE), Ok(ALONE)]);
     }
 }

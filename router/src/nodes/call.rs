@@ -9,7 +9,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use platbook_protocol::codec::{self, MESSAGE_BYTES_MAX};
-use platbook_protocol::level::{LEVELS_HEADER, Levels, PROTOCOL_HEADER};
+use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_server::trace::Traces;
@@ -22,12 +22,9 @@ pub(crate) const CLUSTER_HEADER: &str = "platbook-cluster";
 
 pub(super) const LATE: &str = "no response before the deadline";
 
-static FIRST_LEVEL: LazyLock<HeaderValue> = LazyLock::new(|| header_of(Levels::FIRST));
-static OWN_LEVELS: LazyLock<HeaderValue> = LazyLock::new(|| header_of(Levels::OWN));
-
-fn header_of(levels: Levels) -> HeaderValue {
-    HeaderValue::try_from(levels.to_string()).expect("digits and a dash are header text")
-}
+static SPOKEN_LEVELS: LazyLock<HeaderValue> = LazyLock::new(|| {
+    HeaderValue::try_from(Levels::SPOKEN.to_string()).expect("digits and a dash are header text")
+});
 
 /// A failed RPC.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,10 +32,7 @@ pub(crate) enum CallError {
     /// The node returned an error.
     #[error(transparent)]
     Node(#[from] RpcError),
-    /// The node does not know the call, probably because it runs an earlier release. No effect.
-    #[error("the node does not know the call `{0}`; it may run an earlier release")]
-    NoSuchCall(Arc<str>),
-    /// The request was not sent and had no effect.
+    /// The request reached no handler, and had no effect.
     #[error("not sent: {0}")]
     NotSent(Arc<str>),
     /// The request may have been executed.
@@ -67,7 +61,7 @@ pub(crate) async fn call<A: Decode<()>>(
     if let Some(responding) = link.local().and_then(|local| local.call(name, request.clone())) {
         return match tokio::time::timeout_at(deadline, responding).await {
             Ok(Some(reply)) => decode(&reply),
-            Ok(None) => Err(CallError::NoSuchCall(name.into())),
+            Ok(None) => Err(unknown(name)),
             Err(_) => Err(CallError::Broken(LATE.into())),
         };
     }
@@ -86,6 +80,10 @@ pub(crate) async fn call<A: Decode<()>>(
     decode(&bytes)
 }
 
+fn unknown(name: &str) -> CallError {
+    CallError::NotSent(format!("the node does not know the call `{name}`").into())
+}
+
 pub(super) fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
     match codec::decode::<Result<A, RpcError>>(response) {
         Ok(response) => response.map_err(CallError::Node),
@@ -95,11 +93,8 @@ pub(super) fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
 
 /// Starts a request with the headers that every node checks.
 pub(super) fn request_head(method: Method, uri: String, cluster: Option<ClusterId>) -> Builder {
-    let built = Request::builder()
-        .method(method)
-        .uri(uri)
-        .header(PROTOCOL_HEADER, FIRST_LEVEL.clone())
-        .header(LEVELS_HEADER, OWN_LEVELS.clone());
+    let built =
+        Request::builder().method(method).uri(uri).header(LEVELS_HEADER, SPOKEN_LEVELS.clone());
     match cluster {
         Some(cluster) => built.header(CLUSTER_HEADER, cluster.to_string()),
         None => built,
@@ -125,7 +120,7 @@ pub(crate) async fn open(
     let response = link.send(traffic, built, deadline).await?;
     match response.status() {
         StatusCode::OK => Ok(response),
-        StatusCode::NOT_FOUND => Err(CallError::NoSuchCall(name.into())),
+        StatusCode::NOT_FOUND => Err(unknown(name)),
         status => Err(CallError::Broken(format!("the node returned {status}").into())),
     }
 }

@@ -92,11 +92,7 @@ impl ClockWatcher {
 
     async fn read(&self, map: &ShardMap, node: NodeId) -> Option<Reading> {
         let asked = self.clock.local().steady();
-        match self.ask(map, node).await {
-            Ok(answer) => answer.now.map(|now| self.clock.reading(asked, now)),
-            // Nodes of earlier releases tell routers no time.
-            Err(CallError::NoSuchCall(_)) => Some(self.clock.local_reading()),
-            Err(_) => None,
-        }
+        let now = self.ask(map, node).await.ok()?.now?;
+        Some(self.clock.reading(asked, now))
     }
 }

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use platbook_protocol::codec::ExpectedSlots;
-use platbook_protocol::level::Level;
+use platbook_protocol::level::{Level, Levels};
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::rpc::MapAnswer;
 use platbook_protocol::{NodeId, ShardId, Slot};
 use platbook_server::local_calls::LocalCalls;
 use platbook_tls::Dialer;
 use tokio::sync::{Notify, watch};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::link::Link;
 use super::relay::Members;
@@ -37,6 +37,8 @@ pub(crate) struct ClusterView {
     adopting: Mutex<()>,
     /// The cluster that the nodes now belong to, if none of the map's cluster responds.
     replacement: ArcSwapOption<ClusterId>,
+    /// The format level of the last map that was too old to be adopted.
+    old_level: ArcSwapOption<Level>,
 }
 
 /// A node in the same process.
@@ -87,6 +89,7 @@ impl ClusterView {
             outdated: Notify::new(),
             adopting: Mutex::default(),
             replacement: ArcSwapOption::empty(),
+            old_level: ArcSwapOption::empty(),
         }
     }
 
@@ -95,9 +98,16 @@ impl ClusterView {
         self.map.load_full()
     }
 
-    /// Returns whether the cluster's format level is at least `level`.
-    pub(crate) fn has_level(&self, level: Level) -> bool {
-        self.map.load().as_ref().is_some_and(|map| map.level >= level)
+    /// Explains why there is no map.
+    pub(crate) fn why_no_map(&self) -> String {
+        match self.old_level.load().as_ref() {
+            Some(level) => format!(
+                "the cluster has format level {level}, and this router serves only {}; see \
+                 docs/upgrading.md",
+                Levels::SPOKEN
+            ),
+            None => "no storage node has returned a shard map".to_string(),
+        }
     }
 
     /// Returns the shard that owns `slot` in the current map.
@@ -240,7 +250,16 @@ impl ClusterView {
 
     /// Adopts a map of this cluster if it is newer than the current one, and the newest dictionary
     /// of the node that sent it.
+    ///
+    /// A map of an old format level is ignored, so the rest of the router never meets one. Nodes of
+    /// this release raise it by themselves, and earlier ones must not receive the current formats.
     pub(crate) fn adopt(&self, map: ShardMap, dictionary: Option<u32>) {
+        if map.level < Levels::SPOKEN.oldest {
+            if self.old_level.swap(Some(Arc::new(map.level))).is_none() {
+                warn!("{}", self.why_no_map());
+            }
+            return;
+        }
         let _one = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
         let known = self.map();
         if known.as_ref().is_some_and(|known| known.incarnation < map.incarnation) {
@@ -282,9 +301,7 @@ impl ClusterView {
     }
 }
 
-/// Returns the shard's slots in `map`, for calls that cover a whole shard. They are omitted at
-/// format levels without splits, whose nodes do not support the field.
+/// Returns the shard's slots in `map`, for calls that cover a whole shard.
 pub(crate) fn expected_slots(map: &ShardMap, shard: ShardId) -> ExpectedSlots {
-    let has_splits = map.level >= Level::TRANSITIONS;
-    ExpectedSlots(map.shard(shard).and_then(|shard| shard.slots).filter(|_| has_splits))
+    ExpectedSlots(map.shard(shard).and_then(|shard| shard.slots))
 }

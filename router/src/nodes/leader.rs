@@ -11,7 +11,6 @@ use std::time::Duration;
 use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ShardId};
@@ -120,7 +119,7 @@ impl Leaders {
     ) -> Result<A, Failure> {
         self.ask(shard, deadline, None, |attempt| {
             let request = encode(attempt.deadline_ms());
-            self.send(attempt, name, request)
+            self.bundler.call(attempt, name, request)
         })
         .await
     }
@@ -136,21 +135,9 @@ impl Leaders {
     ) -> Result<A, Failure> {
         self.ask(shard, deadline, Some(effect), |attempt| {
             let request = encode(attempt.deadline_ms());
-            self.send(attempt, name, request)
+            self.bundler.call(attempt, name, request)
         })
         .await
-    }
-
-    async fn send<A: Decode<()>>(
-        &self,
-        attempt: Attempt,
-        name: &str,
-        request: Bytes,
-    ) -> Result<A, CallError> {
-        if self.cluster_view.has_level(Level::BUNDLES) {
-            return self.bundler.call(attempt, name, request).await;
-        }
-        call(&attempt.link, name, Some(attempt.cluster), request, attempt.deadline).await
     }
 
     /// Sends a non-idempotent call to the leader of `shard`. It is retried only after attempts that
@@ -172,11 +159,7 @@ impl Leaders {
                     Err(CallError::Node(RpcError::Unknown { reason, .. })) => {
                         Ok(Err(reason.into()))
                     }
-                    Err(
-                        error @ (CallError::NotSent(_)
-                        | CallError::NoSuchCall(_)
-                        | CallError::Node(_)),
-                    ) => Err(error),
+                    Err(error @ (CallError::NotSent(_) | CallError::Node(_))) => Err(error),
                 }
             }
         };
@@ -292,9 +275,7 @@ impl Search {
         self.reason = error.to_string().into();
         let reason = self.reason.clone();
         match error {
-            CallError::NotSent(_) | CallError::NoSuchCall(_) => {
-                cluster_view.set_leader(shard, None)
-            }
+            CallError::NotSent(_) => cluster_view.set_leader(shard, None),
             CallError::Broken(_) => {
                 self.uncertain = true;
                 cluster_view.set_leader(shard, None);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_protocol::codec;
+use platbook_protocol::level::Levels;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::{GetMap, MapAnswer};
 use rand::RngExt;
@@ -86,7 +87,9 @@ async fn ask(cluster_view: &ClusterView, link: &Link, wait_ms: u32) -> bool {
     let cluster = map.map(|map| map.cluster);
     match call::<MapAnswer>(link, "map", cluster, request.into(), deadline).await {
         Ok(response) => {
-            let formed = response.map.is_some();
+            // A node that has not learned of a raise must not keep the router from asking others.
+            let formed =
+                response.map.as_ref().is_some_and(|map| map.level >= Levels::SPOKEN.oldest);
             cluster_view.learn(response) && formed
         }
         Err(error) => {

@@ -94,7 +94,7 @@ async fn check(
     let asked = ask::<Levels>(cluster_view, node, map.cluster, "levels", request, deadline);
     match asked.await {
         Ok(levels) if levels.contains(Level::NEWEST) => Ok(()),
-        Ok(_) | Err(CallError::NoSuchCall(_)) => {
+        Ok(_) => {
             let detail = format!("node {} runs an earlier release: upgrade it first", node.id);
             Err(ApiError::new(Code::EarlierRelease, detail))
         }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_protocol::agreement::calls::Doubted;
-use platbook_protocol::level::Level;
 use platbook_protocol::read_by_id::{ListingView, ReadById, ReadStep, Reading};
 use platbook_protocol::rpc::{Consistency, RegisterView, RowView};
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, Zip};
@@ -99,13 +98,11 @@ impl Lookup<'_> {
     /// Has the listing repaired, or fails, if the same register has been read `restarts` times.
     async fn on_restart(&self, restarts: u32) -> Result<(), Failure> {
         let leaders = self.shards.leaders();
-        let can_repair = leaders.cluster_view().has_level(Level::AGREEMENT);
-        if restarts == RESTARTS_TO_REPAIR && can_repair {
+        if restarts == RESTARTS_TO_REPAIR {
             let doubted = Doubted { id: self.id.to_string(), zip: None, deleted_at: None };
             Box::pin(realign(leaders, &[doubted], self.deadline)).await?;
         } else if restarts >= RESTARTS_MAX {
-            let remedy = if can_repair { "write it again" } else { "finish the upgrade" };
-            let reason = format!("the listing's row and register differ; {remedy} to repair it");
+            let reason = "the listing's row and register differ; write it again to repair it";
             let shard = self.shard_of(Slot::of_id(self.id.as_str()))?;
             return Err(Failure::Unavailable { shard, reason: reason.into() });
         }
@@ -116,16 +113,11 @@ impl Lookup<'_> {
     async fn begin(&self, reading: &mut ReadById) -> Result<Option<Found>, Failure> {
         let shard = self.shard_of(Slot::of_id(self.id.as_str()))?;
         let hint = self.shards.zip_hints().get(self.id);
-        let is_whole = self.shards.leaders().cluster_view().has_level(Level::WHOLE_READS);
         match hint {
-            Some(zip) if !is_whole || self.shard_of(Slot::of_zip(&zip))? != shard => {
+            Some(zip) if self.shard_of(Slot::of_zip(&zip))? != shard => {
                 self.begin_in_two_shards(zip, reading).await
             }
-            Some(_) | None if is_whole => self.begin_in_one_shard(shard, reading).await,
-            Some(_) | None => {
-                reading.on_register(self.register().await?);
-                Ok(None)
-            }
+            Some(_) | None => self.begin_in_one_shard(shard, reading).await,
         }
     }
 

@@ -3,7 +3,7 @@
 use platbook_protocol::map::Shard;
 use platbook_protocol::register::SuspectReason;
 use platbook_protocol::rpc::{List, ListKind, ListPage, QuarantineRecord};
-use platbook_protocol::{ListingId, ShardId, Slot, TimeMs, codec};
+use platbook_protocol::{ListingId, ShardId, TimeMs, codec};
 use tokio::time::Instant;
 
 use super::cursor;
@@ -105,37 +105,7 @@ pub(crate) async fn find_quarantined(
     deadline: Instant,
 ) -> Result<Option<QuarantineRecord>, Failure> {
     let Ok(key) = ListingId::try_new(message_id) else { return Ok(None) };
-    match look_up(leaders, "quarantined", &key, deadline).await? {
-        Some(found) => Ok(found),
-        None => by_slot(deadline, || find_once(leaders, message_id, deadline)).await,
-    }
-}
-
-/// Searches the list of a shard, for nodes that have no point read.
-async fn find_once(
-    leaders: &Leaders,
-    message_id: &str,
-    deadline: Instant,
-) -> Result<Option<QuarantineRecord>, Failure> {
-    let slot = Slot::of(message_id.as_bytes());
-    let Some(shard) = leaders.cluster_view().shard_of(slot) else { return Ok(None) };
-    let mut position = ListPosition { shard, after: None };
-    loop {
-        // Keys are ordered by slot, so no cursor can be built that points just before this key.
-        let kind = ListKind::Quarantine;
-        let found = page(leaders, kind, &position, PAGE_ENTRIES_MAX, deadline).await?;
-        let is_last = found.len() < PAGE_ENTRIES_MAX;
-        position.after = found.last().map(|entry| entry.key().to_string());
-        for entry in found {
-            match entry {
-                Entry::Quarantined(key, record) if key == message_id => return Ok(Some(record)),
-                Entry::Quarantined(_, _) | Entry::Suspect(_, _, _) => {}
-            }
-        }
-        if is_last {
-            return Ok(None);
-        }
-    }
+    look_up(leaders, "quarantined", &key, deadline).await
 }
 
 async fn page(

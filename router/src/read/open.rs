@@ -26,8 +26,8 @@ const NODE_PAUSE_MS_MAX: u64 = 10_000;
 pub(crate) struct OpenScan {
     /// The state of the ZIP in the scanned snapshot.
     pub(crate) state: ZipState,
-    /// Its eras, unless the node runs an earlier release.
-    pub(crate) eras: Option<ZipEras>,
+    /// Its eras.
+    pub(crate) eras: ZipEras,
     body: Incoming,
     decoder: ScanDecoder,
 }
@@ -41,13 +41,7 @@ pub(crate) async fn open(
     let attempt = |attempt: Attempt| async move {
         let scan = Scan { deadline_ms: attempt.deadline_ms(), ..request.scan.clone() };
         let request = Rescan { scan, ..request.clone() };
-        match call_once(&attempt, "rescan", codec::encode(&request).into()).await {
-            // A node of an earlier release sends every row in full.
-            Err(CallError::NoSuchCall(_)) => {
-                call_once(&attempt, "scan", codec::encode(&request.scan).into()).await
-            }
-            opened => opened,
-        }
+        call_once(&attempt, "rescan", codec::encode(&request).into()).await
     };
     leaders.ask(request.scan.shard, deadline, None, attempt).await
 }
@@ -93,6 +87,8 @@ async fn begin(mut body: Incoming, eras: Option<ZipEras>) -> Result<OpenScan, Ca
     loop {
         match decoder.head().map_err(|error| broken(&error))? {
             Some(Ok(state)) => {
+                // Only a refusal lacks them.
+                let eras = eras.ok_or_else(|| CallError::Broken("the scan has no eras".into()))?;
                 return Ok(OpenScan { state, eras, body, decoder });
             }
             Some(Err(refusal)) => return Err(CallError::Node(refusal)),

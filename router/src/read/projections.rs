@@ -52,7 +52,6 @@ impl Projections {
         out: &mut Vec<u8>,
         project: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
     ) -> Result<(), E> {
-        // A node of an earlier release sends no digest.
         let Some(digest) = row.digest else { return project(out) };
         let mut hasher = blake3::Hasher::new_keyed(self.scope.as_bytes());
         let hash = hasher.update(&digest.0).update(&row.revision.0.to_le_bytes()).finalize();

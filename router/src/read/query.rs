@@ -217,7 +217,7 @@ mod tests {
         let spelling = |query: &str| parse(query).unwrap().spelling();
         assert_eq!(spelling("?min_price=5&limit=3"), spelling("?limit=3&min_price=5"));
         assert_ne!(spelling("?min_price=5"), spelling("?max_price=5"));
-        assert_eq!(spelling("?consistency=lease"), spelling(""));
+        assert_eq!(spelling("?consistency=linearizable"), spelling(""));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(crate) struct ScannedRow {
     pub(crate) id: Bytes,
     /// The listing's revision.
     pub(crate) revision: Revision,
-    /// The hash of the listing, if the node has sent it.
+    /// The hash of the listing. The scan of a whole shard has none.
     pub(crate) digest: Option<Digest>,
     /// The encoded summary.
     pub(crate) summary: Bytes,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use platbook_protocol::backoff::{Backoff, NO_JITTER};
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling};
-use platbook_protocol::level::Level;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::{Consistency, RegisterView};
 use platbook_protocol::{ListingId, Revision, ShardId, Slot};
@@ -40,8 +39,7 @@ pub(crate) async fn arbitrate(
         };
         // A fence is safe at any time, so the age of the revision only avoids a needless wait.
         let age = Duration::from_millis(app.clock.estimate().0.saturating_sub(pending.time().0));
-        let may_fence = app.cluster_view.has_level(Level::REPAIRS);
-        to_fence = (may_fence && age.max(began.elapsed()) >= PATIENCE).then_some(pending);
+        to_fence = (age.max(began.elapsed()) >= PATIENCE).then_some(pending);
         let pause = backoff.next_delay(NO_JITTER);
         if Instant::now() + pause >= deadline {
             return Err(unavailable("an earlier write to the listing is incomplete"));
@@ -65,10 +63,7 @@ async fn rule(
             ArbitrationStep::Fence { zip, revision } => {
                 let fence = || async {
                     let shard = shard_of(app, Slot::of_zip(&zip))?;
-                    let fence = match app.cluster_view.has_level(Level::LISTING_FENCES) {
-                        true => Repair::FenceListing { zip, id: id.as_str().into(), revision },
-                        false => Repair::Fence { zip, revision },
-                    };
+                    let fence = Repair::FenceListing { zip, id: id.as_str().into(), revision };
                     repair::propose(app.shards.leaders(), shard, fence, deadline).await
                 };
                 by_slot(deadline, fence).await?;

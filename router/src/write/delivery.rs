@@ -5,8 +5,6 @@ use platbook_parser::Prepared;
 use platbook_protocol::Revision;
 use platbook_protocol::command::Condition;
 use platbook_protocol::conditional::WriteKey;
-use platbook_protocol::level::Level;
-use platbook_protocol::register::Message;
 use platbook_protocol::vetting::sketch::Sketch;
 use platbook_protocol::vetting::{Policy, Vetting};
 
@@ -22,14 +20,13 @@ pub(crate) struct Delivery {
     /// Whether the register keeps the body until the write is settled, because the caller might
     /// never send it again.
     pub(crate) keep_body: bool,
-    /// Any special treatment, which requires format level 5.
+    /// Any special treatment.
     pub(crate) mode: Mode,
-    /// Whether history may date the message by its send time, which requires format level 7.
+    /// Whether history may date the message by its send time.
     pub(crate) is_dated: bool,
-    /// How an upsert is compared with the stored listing, which requires format level 7.
+    /// How an upsert is compared with the stored listing.
     pub(crate) vetting: Option<Vetting>,
-    /// How far this router lets a send time be ahead, if that is further than shards assume. This
-    /// requires format level 8.
+    /// How far this router lets a send time be ahead, if that is further than shards assume.
     pub(crate) leeway_ms: Option<u64>,
 }
 
@@ -73,23 +70,5 @@ impl Delivery {
     /// Adds the sketch of an upsert.
     pub(crate) fn vetted(self, sketch: Option<Sketch>, policy: Policy) -> Delivery {
         Delivery { vetting: sketch.map(|sketch| Vetting { sketch, policy }), ..self }
-    }
-
-    /// Adapts the message to the cluster's format level. Nodes of the first release do not support
-    /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
-    pub(crate) fn at_level(mut self, level: Level) -> Delivery {
-        self.is_dated &= level >= Level::LATE_REPORTS;
-        self.vetting = self.vetting.filter(|_| level >= Level::SKETCHES);
-        self.leeway_ms = self.leeway_ms.filter(|_| level >= Level::FUTURE_TIMES);
-        if let Some(vetting) = &mut self.vetting {
-            vetting.sketch.has_ended &= level >= Level::ENDINGS;
-        }
-        if level < Level::WRITE_KEYS {
-            self.mode = Mode::Plain;
-        }
-        if let Message::Upsert(upsert) = &mut self.prepared.message {
-            upsert.version.zoneless &= level >= Level::TIMES_WITHOUT_ZONE;
-        }
-        self
     }
 }

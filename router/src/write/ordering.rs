@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering, SEQUENCED};
 use platbook_protocol::problem::Code;
@@ -86,7 +85,7 @@ impl OrderingGuard {
             return Err(Failure::Unavailable { shard, reason });
         };
         let known = self.stored.load_full().filter(|stored| stored.0 == map.cluster);
-        if known.is_some() || map.level < Level::STORED_ORDERING {
+        if known.is_some() {
             return Ok(known);
         }
         // A timeout is a definite failure for the caller, whose messages have not been sent.

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use platbook_protocol::agreement::calls::{Doubted, Remedy};
-use platbook_protocol::level::Level;
 use tokio::time::Instant;
 
 use super::pending_write::PendingWrite;
@@ -27,7 +26,7 @@ pub(super) async fn recheck(
     let doubt = |(at, write): (usize, &PendingWrite)| Some((at, write.doubt(is_alone)?));
     let (indices, doubted): (Vec<usize>, Vec<Doubted>) =
         writes.iter().enumerate().filter_map(doubt).unzip();
-    if doubted.is_empty() || !leaders.cluster_view().has_level(Level::AGREEMENT) {
+    if doubted.is_empty() {
         return Vec::new();
     }
     // The write protocol has completed, so without a known difference its verdict stands.

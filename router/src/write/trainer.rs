@@ -6,7 +6,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_protocol::level::Level;
 use platbook_protocol::rpc::PutDictionary;
 use platbook_protocol::{ShardId, codec};
 use platbook_server::blocking::blocking;
@@ -36,11 +35,7 @@ impl Trainer {
     /// Records a minified listing and the size of its frame. Call it within the runtime, because it
     /// may start a task.
     pub(crate) fn offer(self: &Arc<Self>, listing: &[u8], frame_bytes: usize) {
-        let cluster_view = self.leaders.cluster_view();
-        let current = cluster_view.dictionary();
-        if current != 0 && !cluster_view.has_level(Level::RETRAINED_DICTIONARIES) {
-            return;
-        }
+        let current = self.leaders.cluster_view().dictionary();
         let Some(samples) = self.schedule().offer(current, listing, frame_bytes) else { return };
         let this = self.clone();
         tokio::spawn(async move {

@@ -16,7 +16,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ShardId, Slot};
@@ -194,14 +193,12 @@ impl WriteBatch {
         let mut ends = Vec::with_capacity(indices.len());
         let mut asked = Vec::with_capacity(indices.len());
         let cluster_view = self.shards.leaders().cluster_view();
-        let level = cluster_view.map().map_or(Level::FIRST, |map| map.level);
-        let delivers = level >= Level::WHOLE_WRITES;
-        let may_deliver = |slot| delivers && cluster_view.shard_of(slot) == Some(shard);
+        let may_deliver = |slot| cluster_view.shard_of(slot) == Some(shard);
         for index in indices {
             let write = &mut self.writes[index];
             match write.op(may_deliver) {
                 Some(op) => {
-                    op.encode_into(&mut list, level);
+                    list.push(&op);
                     ends.push(list.bytes().len());
                     asked.push(index);
                 }

@@ -41,7 +41,7 @@ async fn if_none_match_creates_a_listing_and_never_replaces_one() {
 #[tokio::test]
 async fn a_create_succeeds_after_a_lost_response() {
     let cluster = Cluster::start().await;
-    cluster.fail("propose", [Fault::DoAndBreak]);
+    cluster.fail("propose-named", [Fault::DoAndBreak]);
     let created = put_if(&cluster.client, 1, ("if-none-match", "*")).await;
     assert_eq!(created.status, StatusCode::OK, "{}", created.text());
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use platbook_protocol::level::Level;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ShardId, Slot};
 use platbook_router::Config;
@@ -29,9 +30,9 @@ async fn a_wrong_leader_is_corrected_and_remembered() {
     cluster.shared().leader = NodeId(3);
     assert_eq!(client.put("a", "94110", 2, 2_000).await.json()["outcome"], "applied");
     assert_eq!(client.ids("94110").await, ["a"]);
-    let before = cluster.calls("zip-state") + cluster.calls("scan");
+    let before = cluster.calls("zip-eras") + cluster.calls("rescan");
     client.ids("94110").await;
-    let after = cluster.calls("zip-state") + cluster.calls("scan");
+    let after = cluster.calls("zip-eras") + cluster.calls("rescan");
     assert!(after - before <= 2, "no call goes to the wrong node");
 }
 
@@ -40,7 +41,6 @@ async fn a_listing_is_read_even_if_the_early_read_of_its_row_fails() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     client.put("a", "94110", 1, 1_000).await;
-    // Simulate a node that does not support speculative reads.
     let reason = "unknown variant".to_string();
     cluster.fail("rows", [Fault::Refuse(RpcError::BadRequest { reason })]);
     let before = cluster.calls("rows");
@@ -53,16 +53,24 @@ async fn a_listing_is_read_even_if_the_early_read_of_its_row_fails() {
 }
 
 #[tokio::test]
-async fn explaining_a_listing_on_older_nodes_asks_for_an_upgrade() {
+async fn a_router_sends_nothing_to_a_cluster_of_an_old_format_level_until_that_is_raised() {
     let cluster = Cluster::start().await;
-    let response = cluster.client.get("/v1/explain/a").await;
-    assert_eq!(response.problem(), (409, "earlier_release".to_string()));
+    cluster.shared().state.map.level = Level(7);
+    let nodes = vec![cluster.shared().state.map.nodes[0].address.clone()];
+    let stop = CancellationToken::new();
+    let client = router(Config { nodes, ..Config::default() }, stop.clone()).await;
+    while !client.get("/readyz").await.json()["detail"].to_string().contains("format level 7") {}
+    assert_eq!(put_soon(&client).await.problem(), (503, "shard_unavailable".to_string()));
+    assert_eq!(cluster.calls("propose-named"), 0);
+    cluster.shared().state.map.level = Level(8);
+    assert_eq!(client.put("a", "94110", 1, 1_000).await.json()["outcome"], "applied");
+    stop.cancel();
 }
 
 #[tokio::test]
 async fn a_write_without_a_response_has_an_unknown_outcome() {
     let cluster = Cluster::start().await;
-    cluster.fail("propose", [Fault::Hang]);
+    cluster.fail("propose-named", [Fault::Hang]);
     let response = put_soon(&cluster.client).await;
     assert_eq!(response.problem(), (504, "outcome_unknown".to_string()));
 }
@@ -71,7 +79,7 @@ async fn a_write_without_a_response_has_an_unknown_outcome() {
 async fn a_write_completes_after_its_first_response_is_lost() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
-    cluster.fail("propose", [Fault::DoAndBreak, Fault::Break, Fault::DoAndBreak]);
+    cluster.fail("propose-named", [Fault::DoAndBreak, Fault::Break, Fault::DoAndBreak]);
     let put = client.put("a", "94110", 1, 1_000).await;
     assert_eq!(put.status, StatusCode::OK, "{}", put.text());
     assert_eq!(client.ids("94110").await, ["a"]);
@@ -83,7 +91,7 @@ async fn overtaken(is_key_replaced: bool) -> TestResponse {
     let client = &cluster.client;
     let first = client.put("a", "94110", 1, 1_000).await.json();
     let proposed = async |count| {
-        while cluster.calls("propose") < count {
+        while cluster.calls("propose-named") < count {
             tokio::task::yield_now().await;
         }
     };
@@ -91,7 +99,7 @@ async fn overtaken(is_key_replaced: bool) -> TestResponse {
     proposed(3).await;
     // The write is applied but its response is lost. Another write arrives before the retry.
     let busy = Fault::Refuse(RpcError::Overloaded { retry_after_ms: 500 });
-    cluster.fail("propose", [Fault::DoAndBreak, busy]);
+    cluster.fail("propose-named", [Fault::DoAndBreak, busy]);
     let condition = format!("\"{}\"", first["revision"].as_str().expect("a revision"));
     let headers = [("if-match", condition.as_str())];
     let body = listing("a", "94110", 2, 2_000);
@@ -127,8 +135,8 @@ async fn a_shard_without_quorum_is_unavailable_and_had_no_effect() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     let unavailable = RpcError::Unavailable { shard: SHARD, reason: "no quorum".to_string() };
-    cluster.fail("propose", vec![Fault::Refuse(unavailable.clone()); 800]);
-    cluster.fail("scan", vec![Fault::Refuse(unavailable); 200]);
+    cluster.fail("propose-named", vec![Fault::Refuse(unavailable.clone()); 800]);
+    cluster.fail("rescan", vec![Fault::Refuse(unavailable); 200]);
     let mut put = put_soon(client).await;
     // An attempt in flight at the deadline has an unknown outcome, and is reported so.
     for _ in 0..3 {
@@ -158,16 +166,16 @@ async fn a_refused_write_is_not_repeated_together_with_another_requests_write() 
         })
     };
     // Two calls are in flight at most: while they hang, the other writes form one batch.
-    cluster.fail("propose", [Fault::Hang, Fault::Hang]);
+    cluster.fail("propose-named", [Fault::Hang, Fault::Hang]);
     for count in 1..=2 {
         put(ids.next().unwrap(), "200");
         // Send them sequentially, because concurrent requests would share a call.
-        while cluster.calls("propose") < count {
+        while cluster.calls("propose-named") < count {
             tokio::task::yield_now().await;
         }
     }
     let unavailable = RpcError::Unavailable { shard: SHARD, reason: "no quorum".to_string() };
-    cluster.fail("propose", vec![Fault::Refuse(unavailable); 20]);
+    cluster.fail("propose-named", vec![Fault::Refuse(unavailable); 20]);
     let early = ["300", "400", "500"].map(|deadline_ms| {
         let id = ids.next().unwrap();
         (id.clone(), put(id, deadline_ms))
@@ -183,9 +191,9 @@ async fn a_refused_write_is_not_repeated_together_with_another_requests_write() 
         }
     }
     assert!(!refused.is_empty());
-    let tried = cluster.calls("propose");
+    let tried = cluster.calls("propose-named");
     assert_eq!(done.await.unwrap().json()["outcome"], "applied");
-    assert!(cluster.calls("propose") > tried, "it was tried again after the others gave up");
+    assert!(cluster.calls("propose-named") > tried, "it was tried again after the others gave up");
     let registers = &cluster.shared().state.registers;
     assert!(registers.contains_key(&last));
     for id in refused {
@@ -198,11 +206,11 @@ async fn a_full_disk_is_a_refusal_before_the_admission_and_unknown_after_it() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     let full = Fault::Refuse(RpcError::DiskFull { shard: SHARD });
-    cluster.fail("propose", [full.clone()]);
+    cluster.fail("propose-named", [full.clone()]);
     let refused = client.put("a", "94110", 1, 1_000).await;
     assert_eq!(refused.problem(), (507, "disk_full".to_string()));
     assert!(cluster.shared().state.registers.is_empty());
-    cluster.fail("propose", [Fault::None, full]);
+    cluster.fail("propose-named", [Fault::None, full]);
     let halfway = client.put("a", "94110", 1, 1_000).await;
     assert_eq!(halfway.problem(), (504, "outcome_unknown".to_string()));
     assert!(cluster.shared().state.registers["a"].held, "the register holds the body");
@@ -213,7 +221,7 @@ async fn overload_in_the_middle_of_a_write_is_retried() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     let overloaded = Fault::Refuse(RpcError::Overloaded { retry_after_ms: 1 });
-    cluster.fail("propose", [Fault::None, overloaded.clone(), overloaded]);
+    cluster.fail("propose-named", [Fault::None, overloaded.clone(), overloaded]);
     let put = client.put("a", "94110", 1, 1_000).await;
     assert_eq!(put.json()["outcome"], "applied");
     assert_eq!(client.ids("94110").await, ["a"]);
@@ -223,7 +231,7 @@ async fn overload_in_the_middle_of_a_write_is_retried() {
 async fn overload_is_answered_with_retry_after() {
     let cluster = Cluster::start().await;
     let overloaded = RpcError::Overloaded { retry_after_ms: 2_500 };
-    cluster.fail("propose", vec![Fault::Refuse(overloaded); 50]);
+    cluster.fail("propose-named", vec![Fault::Refuse(overloaded); 50]);
     let response = put_soon(&cluster.client).await;
     assert_eq!(response.problem(), (429, "overloaded".to_string()));
     assert_eq!(response.header("retry-after"), Some("3"));
@@ -234,9 +242,9 @@ async fn a_request_over_the_limit_is_answered_with_retry_after() {
     let limits = Limits { requests_max: 1, ..Limits::default() };
     let cluster = Cluster::with(1, limits).await;
     let client = cluster.client.clone();
-    cluster.fail("propose", [Fault::Hang]);
+    cluster.fail("propose-named", [Fault::Hang]);
     let first = tokio::spawn(async move { put_soon(&client).await });
-    while cluster.calls("propose") == 0 {
+    while cluster.calls("propose-named") == 0 {
         tokio::task::yield_now().await;
     }
     let second = cluster.client.get("/v1/zips/94110/listings").await;
@@ -254,7 +262,7 @@ async fn failed_lines_are_reported_separately_from_lines_that_were_done() {
     let client = &cluster.client;
     let line = |i: usize| listing(&format!("id{i}"), &format!("941{i:02}"), 1, 1_000);
     let lines: Vec<String> = (0..40).map(line).collect();
-    cluster.fail("propose", [Fault::Refuse(RpcError::DiskFull { shard: SHARD })]);
+    cluster.fail("propose-named", [Fault::Refuse(RpcError::DiskFull { shard: SHARD })]);
     let response = client.ask(Method::POST, "/v1/listings", &[], &lines.join("\n")).await;
     let json = response.json();
     let rejected = json["rejected"].as_array().unwrap();
@@ -272,7 +280,7 @@ async fn a_completely_failed_bulk_request_has_an_error_status() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     let full = Fault::Refuse(RpcError::DiskFull { shard: SHARD });
-    cluster.fail("propose", vec![full; 10]);
+    cluster.fail("propose-named", vec![full; 10]);
     let body = listing("a", "94110", 1, 1_000);
     let response = client.ask(Method::POST, "/v1/listings", &[], &body).await;
     assert_eq!(response.problem(), (507, "disk_full".to_string()));
@@ -302,13 +310,13 @@ async fn requests_in_flight_are_answered_before_the_router_stops() {
     let address = cluster.shared().state.map.nodes[0].address.clone();
     let client = router(Config { nodes: vec![address], ..Config::default() }, stop.clone()).await;
     client.put("a", "94110", 1, 1_000).await;
-    cluster.fail("propose", [Fault::Hang]);
-    let before = cluster.calls("propose");
+    cluster.fail("propose-named", [Fault::Hang]);
+    let before = cluster.calls("propose-named");
     let waiting = tokio::spawn({
         let client = client.clone();
         async move { put_soon(&client).await }
     });
-    while cluster.calls("propose") == before {
+    while cluster.calls("propose-named") == before {
         tokio::task::yield_now().await;
     }
     stop.cancel();

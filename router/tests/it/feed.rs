@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::follow::{Follow, FollowMessage, FollowStart, push_start};
+use platbook_protocol::follow::{Follow, FollowMessage, FollowStart};
+use platbook_protocol::history::Era;
+use platbook_protocol::history::calls::{EraStart, push_start};
 use platbook_protocol::token::Position;
 use platbook_protocol::{NodeId, Seq};
 
@@ -37,7 +39,7 @@ impl NodeHistory {
     pub(crate) fn follow(self, asked: &Follow) -> Vec<u8> {
         let mut out = Vec::new();
         let start = self.start(&asked.from);
-        push_start(&Ok(start), &mut out);
+        push_start(&Ok(EraStart::Found { start, era: Era::default() }), &mut out);
         if start != FollowStart::Serving {
             return out;
         }

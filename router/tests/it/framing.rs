@@ -61,7 +61,7 @@ async fn in_http_1_0_endless_and_oversized_responses_are_rejected() {
 async fn in_http_1_0_a_truncated_scan_is_an_error() {
     let cluster = Cluster::start().await;
     cluster.client.put("a", "94110", 1, 1_000).await;
-    cluster.fail("scan", [Fault::CutScan(40)]);
+    cluster.fail("rescan", [Fault::CutScan(40)]);
     let broken = cluster.client.get_in_http_1_0(ZIP).await;
     assert!(broken.starts_with("HTTP/1.0 503") && broken.contains("shard_unavailable"), "{broken}");
 }

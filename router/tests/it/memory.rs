@@ -43,9 +43,9 @@ async fn a_bulk_request_is_charged_for_its_expanded_size() {
             ..Limits::default()
         };
         let cluster = Cluster::with(1, limits).await;
-        cluster.fail("propose", [Fault::Hang]);
+        cluster.fail("propose-named", [Fault::Hang]);
         let stuck = tokio::spawn(post(cluster.client.clone(), body));
-        while cluster.calls("propose") == 0 {
+        while cluster.calls("propose-named") == 0 {
             assert!(!stuck.is_finished());
             tokio::task::yield_now().await;
         }

@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bincode::Encode;
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -14,12 +16,19 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::agreement::calls::Difference;
+use platbook_protocol::bundle::{BundledCall, push_reply};
 use platbook_protocol::command::{self, Operations};
-use platbook_protocol::follow::Follow;
+use platbook_protocol::history::calls::{
+    FollowEras, HistoryEnd, ProposeNamed, ZIP_ERAS_HEADER, ZipEras,
+};
+use platbook_protocol::history::{Era, Point};
 use platbook_protocol::ordering::ResolveOrdering;
+use platbook_protocol::replication::{NodeProgress, ReplicaProgress, ReplicaState, Voting};
+use platbook_protocol::rpc::lookup::LookUp;
+use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{
-    GetDictionary, GetMap, List, ListKind, ListPage, MapAnswer, NodeStatus, Propose, PutDictionary,
-    ReadRegisters, ReadRows, ReadZipState, ReplicaStatus, RpcError, Scan,
+    GetDictionary, GetMap, List, ListKind, ListPage, MapAnswer, NodeStatus, PutDictionary,
+    ReadRegisters, ReadRows, ReadZipState, ReplicaStatus, RpcError,
 };
 use platbook_protocol::time::TimeAnswer;
 use platbook_protocol::{NodeId, Seq, ShardId, Slot, TimeMs, codec};
@@ -179,16 +188,38 @@ async fn respond(
 ) -> Result<Response<Body>, Broken> {
     let name = request.uri().path().strip_prefix("/rpc/").expect("a call").to_string();
     let body = request.into_body().collect().await.map_err(|_| Broken)?.to_bytes();
+    if name == "bundle" {
+        return Ok(bundle(&body, me, &shared));
+    }
+    call(name, body, me, shared).await
+}
+
+/// Replies to each call of a bundle as it ends. A broken call gets no reply.
+fn bundle(body: &Bytes, me: NodeId, shared: &Arc<Mutex<Shared>>) -> Response<Body> {
+    let calls: Vec<BundledCall<'_>> = codec::decode_versioned_borrowed(body).expect("encoded");
+    let reply = |(index, one): (u32, BundledCall<'_>)| {
+        let response = call(one.name.to_string(), body.slice_ref(one.request), me, shared.clone());
+        async move {
+            let response = response.await.ok()?.into_body().collect().await.ok()?.to_bytes();
+            let mut reply = Vec::new();
+            push_reply(index, &response, &mut reply);
+            Some(Ok(Frame::data(Bytes::from(reply))))
+        }
+    };
+    let replies: FuturesUnordered<_> = (0..).zip(calls).map(reply).collect();
+    Response::new(StreamBody::new(replies.filter_map(std::future::ready)).boxed_unsync())
+}
+
+async fn call(
+    name: String,
+    body: Bytes,
+    me: NodeId,
+    shared: Arc<Mutex<Shared>>,
+) -> Result<Response<Body>, Broken> {
     let fault = {
         let mut shared = shared.lock().expect("the lock is not poisoned");
         if shared.away.contains(&me) {
             return Err(Broken);
-        }
-        if matches!(name.as_str(), "rescan" | "quarantined" | "explain" | "problems" | "progress") {
-            // Like an earlier release, so that the router falls back to a full scan if it can.
-            let mut response = encoded(&Ok(()));
-            *response.status_mut() = http::StatusCode::NOT_FOUND;
-            return Ok(response);
         }
         *shared.calls.entry(name.clone()).or_default() += 1;
         shared.faults.get_mut(name.as_str()).and_then(VecDeque::pop_front)
@@ -215,8 +246,10 @@ fn carry_out(
 ) -> Response<Body> {
     let mut shared = shared.lock().expect("the lock is not poisoned");
     let leader = shared.leader;
-    let needs_leader = !matches!(name, "map" | "status" | "dictionary" | "follow" | "time");
-    if me != leader && needs_leader {
+    if let Some(response) = of_any_node(name, body, me, &shared) {
+        return response;
+    }
+    if me != leader {
         return refused(name, RpcError::NotLeader { shard: ShardId(1), leader: Some(leader) });
     }
     let (kept, newest) = (shared.feed.of(me), shared.feed.newest());
@@ -224,26 +257,20 @@ fn carry_out(
     match name {
         "newest-change" => encoded(&Ok::<_, RpcError>(newest)),
         "change-at" => encoded(&Ok::<_, RpcError>(kept.before_all())),
-        "follow" => {
-            let asked: Follow = codec::decode(body).expect("encoded");
-            Response::new(Full::new(kept.follow(&asked).into()).boxed_unsync())
-        }
-        "map" => map(state, body, leader),
-        "status" => encoded(&Ok::<_, RpcError>(status(state, me, leader))),
-        "time" => {
-            let now = Some(Clock::system().wall());
-            encoded(&Ok::<_, RpcError>(TimeAnswer { now, ..TimeAnswer::default() }))
-        }
-        "dictionary" => {
-            let asked: GetDictionary = codec::decode(body).expect("encoded");
-            encoded(&Ok::<_, RpcError>(state.dictionaries.get(asked.id as usize - 1).cloned()))
+        // These nodes are never rewound, and have one era.
+        "history" => encoded(&Ok::<_, RpcError>(Some(Point { era: Era::default(), seq: Seq(0) }))),
+        "system-history" => encoded(&Ok::<_, RpcError>(true)),
+        "restore-point" => encoded(&Ok::<_, RpcError>((&state.map, None::<String>))),
+        "quarantined" => {
+            let asked: LookUp = codec::decode(body).expect("encoded");
+            encoded(&Ok::<_, RpcError>(state.quarantine.get(&asked.key)))
         }
         "put-dictionary" => encoded(&Ok::<_, RpcError>(put_dictionary(state, body))),
         "ordering" => {
             let asked: ResolveOrdering = codec::decode(body).expect("encoded");
             encoded(&Ok::<_, RpcError>(asked.proposed))
         }
-        "propose" => encoded(&Ok::<_, RpcError>(propose(state, body))),
+        "propose-named" => encoded(&Ok::<_, RpcError>(Some(propose(state, body)))),
         "registers" => {
             let asked: ReadRegisters<'_> = codec::decode_versioned_borrowed(body).expect("encoded");
             let views: Vec<_> = asked.ids.iter().map(|id| state.register(id)).collect();
@@ -259,22 +286,57 @@ fn carry_out(
             let views: Vec<_> = asked.rows.iter().map(|(zip, id)| state.row(*zip, id)).collect();
             encoded(&Ok::<_, RpcError>(views))
         }
-        "zip-state" => {
+        "zip-eras" => {
             let asked: ReadZipState = codec::decode(body).expect("encoded");
-            encoded(&Ok::<_, RpcError>(state.zip_state(asked.zip)))
+            encoded(&Ok::<_, RpcError>((state.zip_state(asked.zip), ZipEras::default())))
         }
-        "scan" => {
-            let asked: Scan = codec::decode(body).expect("encoded");
+        "rescan" => {
+            // Sending every row is valid, whichever ranges the router knows.
+            let Rescan { scan: asked, .. } = codec::decode(body).expect("encoded");
             let mut stream = head(&Ok(state.zip_state(asked.zip)));
             let rows = state.scan(&asked);
             stream.extend_from_slice(&rows[..rows.len().min(scan_bytes_max)]);
             let chunk = Ok(Frame::data(Bytes::from(stream)));
-            Response::new(StreamBody::new(futures_util::stream::iter([chunk])).boxed_unsync())
+            let body = StreamBody::new(futures_util::stream::iter([chunk])).boxed_unsync();
+            let eras = ZipEras::default().to_header();
+            Response::builder().header(ZIP_ERAS_HEADER, eras).body(body).expect("a response")
         }
         "realign" => encoded(&Ok::<_, RpcError>(Vec::<Difference>::new())),
         "list" => encoded(&Ok::<_, RpcError>(list(state, body))),
         other => panic!("the router called {other}"),
     }
+}
+
+/// Responds to the calls that need no leader.
+fn of_any_node(name: &str, body: &Bytes, me: NodeId, shared: &Shared) -> Option<Response<Body>> {
+    let Shared { state, leader, feed, .. } = shared;
+    Some(match name {
+        "follow-eras" => {
+            let asked: FollowEras = codec::decode(body).expect("encoded");
+            Response::new(Full::new(feed.of(me).follow(&asked.follow).into()).boxed_unsync())
+        }
+        "map" => map(state, body, *leader),
+        "status" => encoded(&Ok::<_, RpcError>(status(state, me, *leader))),
+        "progress" => {
+            let (current, voting) = (ReplicaState::Current, Voting::Yes);
+            let progress =
+                ReplicaProgress { state: current, voting, lag_entries: Some(0), lag_ms: Some(0) };
+            let replicas = status(state, me, *leader).replicas;
+            let own = replicas.iter().map(|one| (one.replica, progress)).collect();
+            encoded(&Ok::<_, RpcError>(NodeProgress { own, ..NodeProgress::default() }))
+        }
+        "problems" => encoded(&Ok::<_, RpcError>(Vec::<String>::new())),
+        "history-ends" => encoded(&Ok::<_, RpcError>(Vec::<HistoryEnd>::new())),
+        "time" => {
+            let now = Some(Clock::system().wall());
+            encoded(&Ok::<_, RpcError>(TimeAnswer { now, ..TimeAnswer::default() }))
+        }
+        "dictionary" => {
+            let asked: GetDictionary = codec::decode(body).expect("encoded");
+            encoded(&Ok::<_, RpcError>(state.dictionaries.get(asked.id as usize - 1).cloned()))
+        }
+        _ => return None,
+    })
 }
 
 fn put_dictionary(state: &mut State, body: &Bytes) -> u32 {
@@ -293,7 +355,8 @@ fn map(state: &State, body: &Bytes, leader: NodeId) -> Response<Body> {
 }
 
 fn propose(state: &mut State, body: &Bytes) -> command::Response {
-    let asked: Propose<'_> = codec::decode_versioned_borrowed(body).expect("encoded");
+    let named: ProposeNamed<'_> = codec::decode_versioned_borrowed(body).expect("encoded");
+    let asked = named.propose;
     let ops = Operations::proposed(asked.ops).map(|op| op.expect("the router encodes operations"));
     let outcomes: Vec<_> = ops.map(|op| state.apply(op)).collect();
     assert_eq!(outcomes.len(), asked.count as usize);
@@ -349,7 +412,7 @@ fn status(state: &State, me: NodeId, leader: NodeId) -> NodeStatus {
 
 fn refused(name: &str, refusal: RpcError) -> Response<Body> {
     match name {
-        "scan" => Response::new(Full::new(Bytes::from(head(&Err(refusal)))).boxed_unsync()),
+        "rescan" => Response::new(Full::new(Bytes::from(head(&Err(refusal)))).boxed_unsync()),
         _ => encoded(&Err::<(), RpcError>(refusal)),
     }
 }

@@ -77,13 +77,13 @@ async fn a_conditional_read_returns_a_body_only_after_a_change() {
     let client = &cluster.client;
     client.put("a", "94110", 1, 1_000).await;
     let first = client.get("/v1/zips/94110/listings").await;
-    let scans = cluster.calls("scan");
+    let scans = cluster.calls("rescan");
     let headers = [("if-none-match", first.header("etag").unwrap())];
     let path = "/v1/zips/94110/listings";
     let second = client.ask(Method::GET, path, &headers, "").await;
     assert_eq!((second.status, second.body.len()), (StatusCode::NOT_MODIFIED, 0));
     assert_eq!(second.header("etag"), first.header("etag"));
-    assert_eq!(cluster.calls("scan"), scans, "one small read answers it");
+    assert_eq!(cluster.calls("rescan"), scans, "one small read answers it");
     client.put("a", "94110", 2, 2_000).await;
     let third = client.ask(Method::GET, path, &headers, "").await;
     assert_eq!(third.status, StatusCode::OK);
@@ -96,13 +96,13 @@ async fn a_cached_response_is_checked_before_every_use() {
     let client = &cluster.client;
     client.put("a", "94110", 1, 1_000).await;
     let first = client.get("/v1/zips/94110/listings").await;
-    let scans = cluster.calls("scan");
+    let scans = cluster.calls("rescan");
     let mut cached = client.get("/v1/zips/94110/listings").await;
     // The response is cached only after it has been sent completely.
-    while cluster.calls("scan") > scans {
-        let before = cluster.calls("scan");
+    while cluster.calls("rescan") > scans {
+        let before = cluster.calls("rescan");
         cached = client.get("/v1/zips/94110/listings").await;
-        if cluster.calls("scan") == before {
+        if cluster.calls("rescan") == before {
             break;
         }
     }
@@ -199,10 +199,10 @@ async fn a_truncated_scan_never_yields_a_complete_response() {
         client.put(&format!("id{i}"), "94110", i, 1_000).await;
     }
     for bytes in [0, 40, 200] {
-        cluster.fail("scan", [Fault::CutScan(bytes)]);
+        cluster.fail("rescan", [Fault::CutScan(bytes)]);
         let cut = client.try_request(Method::GET, "/v1/zips/94110/listings", &[], "").await;
         assert!(cut.is_err(), "{cut:?}");
-        cluster.fail("scan", [Fault::CutScan(bytes)]);
+        cluster.fail("rescan", [Fault::CutScan(bytes)]);
         let page = client.get("/v1/zips/94110/listings?limit=4").await;
         assert_eq!(page.problem(), (503, "shard_unavailable".to_string()));
     }

@@ -48,11 +48,7 @@ impl State {
         };
         let nodes = addresses.iter().enumerate().map(node).collect();
         State {
-            // These nodes have no eras.
-            map: ShardMap {
-                level: platbook_protocol::level::Level(5),
-                ..ShardMap::initial(ClusterId(0xC1), nodes, shards)
-            },
+            map: ShardMap::initial(ClusterId(0xC1), nodes, shards),
             registers: BTreeMap::new(),
             rows: BTreeMap::new(),
             zip_seqs: BTreeMap::new(),
@@ -202,6 +198,9 @@ impl State {
                 break;
             }
             count += 1;
+            if let Row::Live { digest, .. } = stored.row {
+                scan::push_digest(&mut out, digest);
+            }
             scan::push_row(&mut out, id, stored.row.revision(), &stored.summary, &stored.frame);
         }
         out.extend_from_slice(&[scan::END, stopped]);

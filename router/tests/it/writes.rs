@@ -234,7 +234,7 @@ async fn bad_requests_are_refused_before_anything_is_done() {
     assert_eq!(large.problem(), (413, "listing_too_large".to_string()));
     let coded = client.ask(Method::PUT, path, &[("content-encoding", "gzip")], &body).await;
     assert_eq!(coded.problem(), (415, "unsupported_media_type".to_string()));
-    assert_eq!(cluster.calls("propose"), 0);
+    assert_eq!(cluster.calls("propose-named"), 0);
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ impl Quorum {
         let voters = voters.count();
         let running = roles.len();
         // During a move, a joining replica may already vote or lead. The router allows for that.
-        let is_available = shard.available == Some(true);
+        let is_available = shard.available;
         let state = if !is_available && running * 2 <= voters {
             ShardState::NoQuorum
         } else if !is_available && !roles.contains(&"leader") {

@@ -74,7 +74,7 @@ impl Site {
         });
         let request =
             Propose { shard: ShardId(2), deadline_ms: 30_000, count: 1, ops: ops.bytes() };
-        let (node, headers) = (&self.cluster.node_addresses[0], [("platbook-protocol", "1")]);
+        let (node, headers) = (&self.cluster.node_addresses[0], [("platbook-levels", "8")]);
         let response = http::post(node, "/rpc/propose", &headers, codec::encode(&request)).await;
         let proposed =
             codec::decode::<Result<Response, RpcError>>(&response.expect("a response").body);

@@ -94,7 +94,7 @@ async fn abandon(cluster: &Cluster, sent: u64, listing: &Value, keep_body: bool)
         body.as_ref().map(PreparedBody::as_body),
     )));
     let request = Propose { shard: ShardId(1), deadline_ms: 30_000, count: 1, ops: ops.bytes() };
-    let (node, headers) = (&cluster.node_addresses[0], [("platbook-protocol", "1")]);
+    let (node, headers) = (&cluster.node_addresses[0], [("platbook-levels", "8")]);
     let response = http::post(node, "/rpc/propose", &headers, codec::encode(&request)).await;
     let proposed = codec::decode::<Result<Response, RpcError>>(&response.expect("a response").body);
     proposed.expect("a result").expect("the message is admitted");

@@ -66,7 +66,7 @@ async fn a_node_relays_only_to_its_cluster(cluster: &Cluster) {
     let stranger = TcpListener::bind("127.0.0.1:0").expect("a free port");
     stranger.set_nonblocking(true).expect("it is a socket");
     let address = stranger.local_addr().expect("it is bound").to_string();
-    let levels = Levels::OWN.to_string();
+    let levels = Levels::SPOKEN.to_string();
     let headers = [("platbook-relay-to", &*address), (LEVELS_HEADER, &*levels)];
     let mut node = Connection::to(&cluster.node_addresses[0]);
     let refusal = node.put("/rpc/relay", &headers, "").await.expect("a response");

@@ -53,7 +53,7 @@ async fn assert_foreign_frame_is_refused(cluster: &Cluster) {
     });
     let propose = Propose { shard: ShardId(1), deadline_ms: 5_000, count: 1, ops: ops.bytes() };
     let named = ProposeNamed { dictionaries: vec![DictionaryName::of(&dictionary)], propose };
-    let levels = Levels::OWN.to_string();
+    let levels = Levels::SPOKEN.to_string();
     let call = async |path: &str, body: Vec<u8>| {
         let headers = [(LEVELS_HEADER, levels.as_str())];
         http::post(&cluster.node_addresses[0], path, &headers, body).await.expect("a response").body

@@ -343,7 +343,7 @@ def over_http2() -> None:
 
 def at_nodes():
     call = {"method": "POST", "where": "/rpc/map", "port": NODE, "body": b""}
-    headers = [("platbook-protocol", "1")]
+    headers = [("platbook-levels", "8")]
     refused("31 no certificate on /rpc", headers, "forbidden", 403, **call)
     refused("32 router's on /raft", headers, "forbidden", 403, tls=leaf("r2", "router"), **{**call, "where": "/raft/link"})
     refused("33 client's on a node", headers, "forbidden", 403, tls=leaf("c2", "client"), **call)

@@ -5,7 +5,6 @@ use platbook_protocol::command::Submission;
 use platbook_protocol::correction::Lowering;
 use platbook_protocol::future::shard_times::ShardTimes;
 use platbook_protocol::future::{Screening, StoredRegister};
-use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 use platbook_protocol::register::SuspectReason;
 use platbook_protocol::time::CLOCK_ERROR_MS_MAX;
@@ -28,10 +27,10 @@ fn stored(record: &RegisterRecord) -> StoredRegister<'_> {
 impl ApplyBatch<'_> {
     /// Notes an entry's stamp, as the leader gave it. Once a shard has begun to do so, it includes
     /// every entry, because a new leader may briefly use an earlier level.
-    pub(super) fn note_stamp(&mut self, level: Level, stamp: TimeMs) {
+    pub(super) fn note_stamp(&mut self, stamp: TimeMs, may_start: bool) {
         match &mut self.state.times {
             Some(times) => times.on_stamp(stamp),
-            none if level >= Level::FUTURE_TIMES => *none = Some(ShardTimes::starting_at(stamp)),
+            none if may_start => *none = Some(ShardTimes::starting_at(stamp)),
             None => {}
         }
     }
@@ -44,7 +43,7 @@ impl ApplyBatch<'_> {
     ) -> Result<Screened, StoreError> {
         let (id, context) = (submission.id, self.context(&scope.stamp));
         let before = self.register(id)?.unwrap_or_default();
-        let times = self.state.times.as_mut().filter(|_| scope.level >= Level::FUTURE_TIMES);
+        let times = self.state.times.as_mut().filter(|_| scope.rules.screens_future_times);
         let screening = times.map(|times| times.screen(stored(&before), submission, &context));
         let (register, misdated, is_refused) = match screening {
             None | Some(Screening::Sound) => {

@@ -18,19 +18,20 @@ mod overlay;
 mod register;
 mod repair;
 mod row;
+pub(super) mod rules;
 mod sweep;
 mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
 use platbook_protocol::command::{Command, Header, Operation, Operations, Outcome, Repair};
-use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::time::credible_stamp;
 use platbook_protocol::{ShardId, Slot, SlotRange};
 
 use self::overlay::Overlay;
+use self::rules::Rules;
 use self::totals::Totals;
 use super::Reply;
 use super::contents::ledger::Ledger;
@@ -91,8 +92,7 @@ pub(super) struct Finished {
 struct Scope {
     stamp: Stamp,
     marker_retention_ms: u64,
-    /// The format level whose rules apply to the entry.
-    level: Level,
+    rules: Rules,
     ordinal: u32,
     effects: Vec<Effect>,
 }
@@ -176,18 +176,19 @@ impl<'a> ApplyBatch<'a> {
         operations: Operations<'a>,
     ) -> Result<Vec<Outcome>, StoreError> {
         let Header { level, mut stamp, marker_retention_ms, era } = header;
-        self.note_stamp(level, stamp.clock);
-        if level >= Level::FENCED_ROWS {
+        let rules = Rules::of(level);
+        self.note_stamp(stamp.clock, rules.screens_future_times);
+        if rules.starts_retention_clock {
             self.state.retention_clock.get_or_insert(stamp.clock);
         }
         if let Some(retention) = self.state.retention_clock {
             stamp.clock = credible_stamp(stamp.clock, retention);
         }
-        if level >= Level::LEDGERS {
+        if rules.starts_ledger {
             self.start_counting()?;
         }
         let mut scope =
-            Scope { stamp, marker_retention_ms, level, ordinal: 0, effects: Vec::new() };
+            Scope { stamp, marker_retention_ms, rules, ordinal: 0, effects: Vec::new() };
         let mut outcomes = Vec::new();
         let (mut messages, decisions) = (0, self.decisions);
         for op in operations {
@@ -201,15 +202,15 @@ impl<'a> ApplyBatch<'a> {
             outcomes.push(if is_own { self.op(&mut scope, op)? } else { Outcome::WrongShard });
             scope.ordinal += 1;
         }
-        if let Some(first) = scope.effects.first().filter(|_| level >= Level::ERAS) {
+        if let Some(first) = scope.effects.first().filter(|_| rules.enters_era) {
             self.enter_era(era, first.seq())?;
         }
-        if level >= Level::AGREEMENT && messages > self.decisions - decisions {
+        if rules.extends_tenure && messages > self.decisions - decisions {
             self.extend_tenure(era, stamp.clock)?;
         }
         self.record(index, scope);
         self.record_unconfirmed(index);
-        self.write_journal(index, stamp.clock, level >= Level::ORDERING_JOURNAL)?;
+        self.write_journal(index, stamp.clock, rules.starts_journal)?;
         Ok(outcomes)
     }
 
@@ -221,7 +222,7 @@ impl<'a> ApplyBatch<'a> {
     ) -> Result<Vec<Outcome>, StoreError> {
         // The stamp keeps the true time, because the retention clock may be what a repair corrects.
         self.state.retention_clock.get_or_insert(stamp.clock);
-        self.note_stamp(Level::REPAIRS, stamp.clock);
+        self.note_stamp(stamp.clock, false);
         let outcomes = repairs.into_iter().map(|repair| self.repair(&stamp, repair));
         let outcomes = outcomes.collect::<Result<_, _>>()?;
         self.write_journal(index, stamp.clock, true)?;

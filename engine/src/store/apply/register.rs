@@ -5,7 +5,6 @@ use platbook_protocol::backup::SavedRegister;
 use platbook_protocol::command::{Outcome, Submission};
 use platbook_protocol::late::trail::{Finding, Losers, Trail};
 use platbook_protocol::late::{Dating, Purpose, Received, Rule};
-use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Stamp};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{
@@ -42,7 +41,7 @@ fn lacks_body(finding: Option<&Finding>, body: Option<Body<'_>>) -> bool {
 
 impl Scope {
     fn losers(&self) -> Losers {
-        if self.level >= Level::PROVIDER_ORDER { Losers::Reported } else { Losers::Dropped }
+        if self.rules.reports_losers { Losers::Reported } else { Losers::Dropped }
     }
 }
 

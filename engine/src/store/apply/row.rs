@@ -2,7 +2,6 @@
 
 use platbook_protocol::command::Outcome;
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::level::Level;
 use platbook_protocol::op::Body;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::row::{self, Effect, Row};
@@ -74,7 +73,7 @@ impl<'a> ApplyBatch<'a> {
         let RowKey { zip, id } = place;
         let was = known.as_ref().map(|known| known.row);
         // A new leader may briefly use an earlier level, which must not leave stale metadata.
-        let has_metadata = scope.level >= Level::ROW_METADATA
+        let has_metadata = scope.rules.adds_row_metadata
             || self.state.contents.is_some()
             || known.as_ref().is_some_and(|row| row.has_metadata);
         let frame_before = known.as_ref().filter(|k| k.row.is_live()).map(|k| k.frame_bytes);

@@ -1,11 +1,10 @@
 //! Applies the system shard's operations.
 
 use platbook_protocol::command::SystemOperation;
-use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::{ShardId, ordering};
 
-use super::ApplyBatch;
+use super::{ApplyBatch, Rules};
 use crate::error::StoreError;
 use crate::store::key::Key;
 use crate::store::value::map;
@@ -74,7 +73,7 @@ impl ApplyBatch<'_> {
         if !map::is_storable(&map) {
             return Ok(SystemAnswer::MapRefused(present));
         }
-        if map.level >= Level::LEDGERS {
+        if Rules::of(map.level).starts_ledger {
             self.start_counting()?;
         }
         self.overlay.put(&Key::Map(self.shard), map::encode(&map));

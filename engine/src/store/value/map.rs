@@ -83,7 +83,7 @@ pub(in crate::store) fn decode(bytes: &[u8]) -> Result<ShardMap, LayoutError> {
         LEVELLED => Level(reader.u32()?),
         found => return Err(LayoutError::Version { found, known: LEVELLED }),
     };
-    if !Levels::OWN.contains(level) {
+    if !Levels::READ.contains(level) {
         return Err(LayoutError::Level { found: level });
     }
     let mut map = ShardMap {

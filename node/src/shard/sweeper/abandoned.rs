@@ -18,7 +18,6 @@ use platbook_protocol::command::Operation;
 use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer};
 use platbook_protocol::late::write::DatedWrite;
 use platbook_protocol::late::{Dating, Purpose, Received};
-use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, OpList};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, TimeMs, Zip};
@@ -254,7 +253,6 @@ impl Sweep {
         if coordination.as_ref().map(Coordination::message) != received.map(|one| one.message) {
             return None;
         }
-        let received = received.filter(|_| self.client.level() >= Level::LATE_REPORTS);
         let dating = received.map(|received| Dating { received, purpose: Purpose::Unreported });
         let coordination =
             coordination.map(|coordination| DatedWrite::new(coordination, dating).omitting_times());
@@ -286,7 +284,7 @@ impl Sweep {
         };
         let Some(op) = op else { return };
         let batch = batches.entry(target).or_default();
-        op.encode_into(&mut batch.ops, self.client.level());
+        batch.ops.push(&op);
         batch.proposing.push(write);
     }
 

@@ -11,7 +11,6 @@ use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
 use platbook_protocol::command::Outcome;
 use platbook_protocol::correction::{Lowering, is_correction};
 use platbook_protocol::future::future_time;
-use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, Slot, TimeMs};
@@ -38,7 +37,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
         tokio::time::sleep(shard.aligned(INTERVAL)).await;
         let Some(now) = shard.clock().now() else { continue };
         let is_due = watch.observe(now, shard.store().horizons().retention, Instant::now());
-        if !is_due || !shard.group().is_leader() || client.level() < Level::LOWERED_TIMES {
+        if !is_due || !shard.group().is_leader() {
             continue;
         }
         match lower_all(&shard, &client).await {
@@ -90,10 +89,7 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
     let (Slot(first), Slot(last)) = client.slots_of(shard.id()).ok_or_else(split)?;
     let mut cursor = OrderingCursor::start(first, last);
     let (mut count, mut remaining) = (0, None);
-    let is_reported = client.level() >= Level::FUTURE_TIMES;
-    if is_reported {
-        shard.repair(vec![Repair::BeginTimeCheck], Instant::now() + STEP_TIMEOUT).await?;
-    }
+    shard.repair(vec![Repair::BeginTimeCheck], Instant::now() + STEP_TIMEOUT).await?;
     // After that entry, the shard has seen the fall.
     let was_ahead = shard.store().times().is_some_and(|times| times.was_ahead());
     loop {
@@ -124,10 +120,7 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
         }
         cursor = page.next;
     }
-    if is_reported {
-        let end = Repair::EndTimeCheck { remaining };
-        shard.repair(vec![end], Instant::now() + STEP_TIMEOUT).await?;
-    }
+    shard.repair(vec![Repair::EndTimeCheck { remaining }], Instant::now() + STEP_TIMEOUT).await?;
     Ok(count)
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::harness::{Cluster, admission, admit, now_ms, write_op};
 use platbook_protocol::command::{Operation, Outcome, Response, Submission};
 use platbook_protocol::coordination::Verdict;
+use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::op::{Body, OpList};
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::register::Decision;
@@ -240,7 +241,7 @@ impl Cluster {
         let shard = self.shard_of(zip);
         let consistency = Consistency::Linearizable;
         let request = ReadZipState { shard, deadline_ms: 5_000, consistency, zip };
-        self.call_leader(shard, "/rpc/zip-state", &request).await
+        self.call_leader::<_, (ZipState, ZipEras)>(shard, "/rpc/zip-eras", &request).await.0
     }
 
     async fn scan_ids(&mut self, zip: Zip) -> Vec<String> {

@@ -44,6 +44,11 @@ const POLL: Duration = Duration::from_millis(20);
 const TIMERS: [(&str, &str); 2] =
     [("heartbeat-ms", "PLATBOOK_HEARTBEAT_MS"), ("election-ms", "PLATBOOK_ELECTION_MS")];
 
+/// Encodes the request for a scan of which the caller knows nothing yet.
+pub(crate) fn rescan(scan: &Scan) -> Vec<u8> {
+    codec::encode(&scan::Rescan { scan: scan.clone(), with_frames: true, known: Vec::new() })
+}
+
 struct Running {
     stop: CancellationToken,
     task: JoinHandle<Result<(), String>>,
@@ -459,12 +464,12 @@ impl Cluster {
 
     /// Scans on the leader, checks that the stream is complete and returns the IDs.
     pub(crate) async fn scan(&mut self, shard: ShardId, request: &Scan) -> Vec<String> {
-        let (body, mut poll) = (codec::encode(request), tokio::time::interval(POLL));
+        let (body, mut poll) = (rescan(request), tokio::time::interval(POLL));
         let asked = async {
             loop {
                 poll.tick().await;
                 let (leader, _) = self.placement(shard).await;
-                let exchanged = self.exchange(leader, "POST", "/rpc/scan", body.clone()).await;
+                let exchanged = self.exchange(leader, "POST", "/rpc/rescan", body.clone()).await;
                 // A node that finds its disk broken stops.
                 let Ok((_, response)) = exchanged else { continue };
                 let (head, rest) = response.split_at(4);
@@ -480,7 +485,9 @@ impl Cluster {
         let rows = tokio::time::timeout(TIMEOUT, asked).await.expect("answered in time");
         let mut rest = &rows[..];
         let mut ids = Vec::new();
-        while rest[0] == scan::ROW {
+        while let [scan::DIGEST, digest_and_row @ ..] = rest {
+            rest = &digest_and_row[16..];
+            assert_eq!(rest[0], scan::ROW);
             let u16_at = |at: usize| usize::from(u16::from_le_bytes([rest[at], rest[at + 1]]));
             let (id, summary) = (u16_at(1), u16_at(11));
             let frame = u32::from_le_bytes(rest[13..17].try_into().expect("four bytes")) as usize;
@@ -510,7 +517,7 @@ impl Cluster {
             let request = http::Request::builder()
                 .method(method)
                 .uri(format!("http://{address}{path}"))
-                .header(LEVELS_HEADER, Levels::OWN.to_string())
+                .header(LEVELS_HEADER, Levels::READ.to_string())
                 .body(Full::new(Bytes::from(body)))
                 .map_err(|e| e.to_string())?;
             let response = client.send_request(request).await.map_err(|e| e.to_string())?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::map::{Node, ShardMap};
 use platbook_protocol::placement::{GetPlan, Order, Plan};
 use platbook_protocol::rpc::{Consistency, ReadZipState, ZipState};
@@ -75,7 +76,8 @@ impl Cluster {
     pub(crate) async fn count(&mut self, zip: Zip) -> u64 {
         let (shard, consistency) = (self.shard_of(zip), Consistency::Linearizable);
         let request = ReadZipState { shard, deadline_ms: 5_000, consistency, zip };
-        let state: ZipState = self.call_leader(shard, "/rpc/zip-state", &request).await;
+        let (state, _): (ZipState, ZipEras) =
+            self.call_leader(shard, "/rpc/zip-eras", &request).await;
         state.count
     }
 

@@ -220,8 +220,7 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             format!("valid for at least {days:.1} days")
         }
         Check::Clocks => {
-            // A router that does not report the health does not judge the clocks either.
-            let nodes = &cluster.filter(|cluster| cluster.health.is_some())?.nodes;
+            let nodes = &cluster?.nodes;
             let reports = nodes.iter().flat_map(|node| &node.report);
             let offset_ms = reports.map(|report| report.clock_offset_ms.unsigned_abs()).max()?;
             format!("nodes within {offset_ms} ms of the cluster time")

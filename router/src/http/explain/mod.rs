@@ -10,7 +10,6 @@ use axum::extract::State;
 use platbook_listing::visibility::deciding_flag;
 use platbook_listing::{Listing, Status, Visibility};
 use platbook_protocol::ordering::SEQUENCED;
-use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::rpc::{Consistency, ListKind};
 use platbook_protocol::status::Explanation;
@@ -101,10 +100,6 @@ async fn read(
     let mut reads = 0;
     loop {
         let winners = look_up::<Winners>(app.shards.leaders(), "explain", id, deadline).await?;
-        let winners = winners.ok_or_else(|| {
-            let detail = "a node runs an earlier release: upgrade all nodes to explain listings";
-            ApiError::new(Code::EarlierRelease, detail)
-        })?;
         if !winners.alive {
             return Ok((winners, None));
         }

@@ -54,7 +54,7 @@ pub(super) async fn load(
     let status = admin.cluster_status().await.context("cannot read the state of the cluster")?;
     // If the cluster's clock is behind, it must refuse right times instead of receiving wrong ones.
     let now = Clock::system().wall().max(status.now.unwrap_or_default());
-    merger.now = (status.ordering.as_deref() == Some(CLOCKED)).then_some(now);
+    merger.now = (status.ordering == CLOCKED).then_some(now);
     let recorded = admin.restore_batch_from(source, &RestoreBatch::default()).await;
     recorded.context("cannot record the backup in the cluster")?;
     tokio::time::sleep(ANNOUNCEMENT).await;

@@ -134,7 +134,7 @@ async fn try_finish(server: &Server) -> Result<()> {
         output::line(&format!("Upgrade step done: {}", words.join(" ")))?;
     }
     let status = server.client()?.connect()?.admin().cluster_status().await?;
-    if status.format.is_some_and(|format| format < Level::NEWEST.0) {
+    if status.format < Level::NEWEST.0 {
         output::line(
             "You can still roll back. To enable the new format, which ends that, run \
              `platbook cluster finish-upgrade`.",
