@@ -70,6 +70,8 @@ class Release:
     # Further paths of the alerts service and of the router whose responses must not change.
     alerts_paths: tuple[str, ...] = ()
     store_paths: tuple[str, ...] = ()
+    # The warehouse rebuilds the derived tables of releases before 0.5.0.
+    has_current_derivation = False
     # Further environment variables of every program.
     env: dict[str, str] = {}
 
@@ -291,14 +293,15 @@ def check_store(expected: Any) -> None:
     assert includes([line for line in share if "op" in line], later), share
 
 
-def check_warehouse(site: Installation, expected: Any) -> None:
+def check_warehouse(release: Release, site: Installation, expected: Any) -> None:
     site.start("warehouse", f"{WAREHOUSE} --every 1")
     wait(
         "a round has run",
         lambda: metric("warehouse", "platbook_warehouse_derived_timestamp_seconds"),
     )
-    derived = metric("warehouse", "platbook_warehouse_derived_rows_total")
-    assert derived <= len(expected["later"]), "the derived tables were rebuilt instead of continued"
+    if release.has_current_derivation:
+        derived = metric("warehouse", "platbook_warehouse_derived_rows_total")
+        assert derived <= len(expected["later"]), "the derived tables were rebuilt instead of continued"
     site.run("warehouse", "verify", "--warehouse", "warehouse")
     site.run("warehouse", "compact", "--warehouse", "warehouse")
     added = [
@@ -306,7 +309,7 @@ def check_warehouse(site: Installation, expected: Any) -> None:
     ]
     rows = site.sql("SELECT * FROM listing_changes")
     assert includes(rows, expected["tables"]["listing_changes"] + added), len(rows)
-    # The previous price comes from the derivation state.
+    # The previous price comes from the release's data.
     added = [
         {"id": "S15", "event": "price_cut", "price_before": 500_015},
         {"id": "S48", "event": "new"},
@@ -419,7 +422,7 @@ def check(release: Release, site: Installation, expected: Any) -> None:
         check_store(expected)
         check_restore(site, expected["backup"])
         site.start("backup", "backup --to backup --every 1")
-        check_warehouse(site, expected)
+        check_warehouse(release, site, expected)
         check_search_and_comps(site, expected)
         check_alerts(site, expected, links)
         for server in ["warehouse", "backup", "search", "comps", *ALERTS]:
