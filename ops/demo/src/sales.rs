@@ -49,9 +49,9 @@ pub struct Sales {
 }
 
 /// The data's sources and licences.
-pub const SOURCES: &str = include_str!("../../data/SOURCES.md");
-const SALES: &[u8] = include_bytes!("../../data/king-county-sales.csv.gz");
-const CITIES: &str = include_str!("../../data/king-county-cities.csv");
+pub const SOURCES: &str = include_str!("../data/SOURCES.md");
+const SALES: &[u8] = include_bytes!("../data/king-county-sales.csv.gz");
+const CITIES: &str = include_str!("../data/king-county-cities.csv");
 
 impl Sales {
     /// Loads the sales embedded in the binary.
