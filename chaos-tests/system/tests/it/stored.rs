@@ -162,6 +162,11 @@ fn the_data_of_the_sixth_release_keeps_working() {
 }
 
 #[test]
+fn the_data_of_the_seventh_release_keeps_working() {
+    run_sample("tests/stored/release_2c6a736a.py", "check");
+}
+
+#[test]
 fn a_server_of_the_sixth_release_starts_with_its_members_keys_and_upload() {
     run_sample("tests/stored/serve_25d5e924.py", "check");
 }
@@ -169,6 +174,16 @@ fn a_server_of_the_sixth_release_starts_with_its_members_keys_and_upload() {
 #[test]
 fn a_server_of_the_sixth_release_is_restored_from_its_backup() {
     run_sample("tests/stored/serve_25d5e924.py", "check-restore");
+}
+
+#[test]
+fn a_server_of_the_seventh_release_starts_with_its_settings() {
+    run_sample("tests/stored/serve_2c6a736a.py", "check");
+}
+
+#[test]
+fn a_server_of_the_seventh_release_is_restored_with_its_settings_and_mapping() {
+    run_sample("tests/stored/serve_2c6a736a.py", "check-restore");
 }
 
 #[tokio::test]

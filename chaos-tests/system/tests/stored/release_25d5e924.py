@@ -56,8 +56,8 @@ def send_price(sent: float, price: int) -> None:
     assert response.status == 200, response
 
 
-def prices(site: Installation) -> list[int]:
-    rows = site.sql("SELECT price FROM listing_events WHERE id = 'T1' ORDER BY day")
+def prices(site: Installation, key: str) -> list[int]:
+    rows = site.sql(f"SELECT price FROM listing_events WHERE id = '{key}' AND price IS NOT NULL ORDER BY day")
     return [int(row["price"]) for row in rows]
 
 
@@ -71,11 +71,11 @@ def create_late_message() -> float:
 
 def check_late_message(site: Installation, first: float) -> None:
     """Placing another late price needs the store's trail and the warehouse's ledger."""
-    assert prices(site) == [500_000, 490_000, 470_000]
+    assert prices(site, "T1") == [500_000, 490_000, 470_000]
     send_price(first + 2 * DAY_SECONDS, 480_000)
     site.stop("warehouse")
     site.run(*WAREHOUSE.split(), "--until-now")
-    assert prices(site) == [500_000, 490_000, 480_000, 470_000]
+    assert prices(site, "T1") == [500_000, 490_000, 480_000, 470_000]
 
 
 def put_of_system(key: str, system: str) -> None:

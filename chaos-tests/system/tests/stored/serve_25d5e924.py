@@ -65,11 +65,14 @@ class Server:
     # The node must get its port back, so each sample uses ports that no other server chooses.
     first_port = 65_100
 
-    def create_additions(self, administrator: Caller) -> Any:
-        """Creates further parts, which the backup must hold too, and returns what their check needs."""
+    def create_additions(self, administrator: Caller) -> None:
+        """Creates further parts."""
 
-    def check_additions(self, administrator: Caller, released: Any) -> None:
-        """Checks those parts."""
+    def check_additions(self, administrator: Caller) -> None:
+        """Checks those parts, which the directory and the backup location both hold."""
+
+    def check_restored_additions(self, administrator: Caller) -> None:
+        """Continues from what only this release's backup restores."""
 
     def main(self, sample: Sample, restored_host: str, usage: str | None) -> None:
         match sys.argv[1:]:
@@ -224,14 +227,13 @@ def create(release: Server, site: Installation) -> dict[str, Any]:
     suspect = {"ListingKey": "S1", "PostalCode": ZIP, "ModificationTimestamp": "2100-01-01T00:00:00Z"}
     holder(keys["load"]).call("PUT", "/v1/listings/S1", suspect)
     member = create_members(site, administrator)
-    additions = release.create_additions(administrator)
+    release.create_additions(administrator)
     upload(administrator, "second.csv", range(6, 16))
     await_email(site, ADMINISTRATOR, "suspect")
     await_backup(site)
     expected = {
         "sessions": {ADMINISTRATOR: administrator, MEMBER: member},
         "keys": keys,
-        "additions": additions,
         "responses": {path: member.call("GET", path) for path in WORK},
         "members": administrator.call("GET", MEMBERS),
         "upload": administrator.call("GET", UPLOAD),
@@ -251,7 +253,7 @@ def check_contents(release: Server, expected: Any, administrator: Caller, member
     assert includes(administrator.call("GET", MEMBERS), expected["members"])
     for path, response in expected["responses"].items():
         assert includes(member.call("GET", path), response), path
-    release.check_additions(administrator, expected.get("additions"))
+    release.check_additions(administrator)
     assert member.request("GET", MEMBERS).status == 403
     assert request("serve", "POST", "/auth/link", {"email": REMOVED}).status == 403
     keys = expected["keys"]
@@ -319,8 +321,10 @@ def check_restore(release: Server, site: Installation, expected: Any) -> None:
     for person in [ADMINISTRATOR, MEMBER]:
         assert request("serve", "POST", "/auth/link", {"email": person}).status == 202
     member = follow_link(site, MEMBER)
-    check_contents(release, expected, follow_link(site, ADMINISTRATOR), member)
+    administrator = follow_link(site, ADMINISTRATOR)
+    check_contents(release, expected, administrator, member)
     check_new_listing(site, expected, member)
+    release.check_restored_additions(administrator)
     site.stop("serve")
 
 
