@@ -150,7 +150,7 @@ impl Fixture {
     }
 
     fn read(&self, after: u64, bytes_max: usize) -> Reading {
-        super::read(&self.store, &self.log, Seq(after), bytes_max).unwrap()
+        read(&self.store, &self.log, Seq(after), bytes_max).unwrap()
     }
 
     fn changes(&self, after: u64, bytes_max: usize) -> Vec<Followed> {
@@ -321,7 +321,7 @@ fn a_purge_during_a_read_is_reported_and_leaves_no_gap() {
         f.entry(&[put("a", &i.to_string())]);
     }
     let log = Vanishing { log: &f.log, asked: false.into() };
-    let reading = super::read(&f.store, &log, Seq(1), usize::MAX).unwrap();
+    let reading = read(&f.store, &log, Seq(1), usize::MAX).unwrap();
     assert_eq!(reading, Reading::Not(CatchUpPlan::Gone { earliest: Seq(4) }));
 }
 
@@ -332,7 +332,7 @@ fn an_entry_that_does_not_match_its_effects_is_an_error() {
     f.entry(&[put("b", "1")]);
     let other = f.log.records[1].payload.clone();
     f.log.records[0].payload = other;
-    let found = super::read(&f.store, &f.log, Seq(0), 1);
+    let found = read(&f.store, &f.log, Seq(0), 1);
     assert!(matches!(found, Err(FollowError::Mismatch { index: 0, .. })), "{found:?}");
 }
 
@@ -452,7 +452,7 @@ async fn the_shared_log_is_followed_and_its_purge_is_not_held_back() {
     let done = Box::new(move |result| drop(sender.send(result)));
     group.append(f.log.records.clone(), done).await;
     flushed.await.unwrap().unwrap();
-    let read = |after| super::read(&f.store, &group, Seq(after), usize::MAX).unwrap();
+    let read = |after| self::read(&f.store, &group, Seq(after), usize::MAX).unwrap();
     assert_eq!(read(5), f.read(5, usize::MAX));
     group.purge(1, 9).await.unwrap();
     assert_eq!(read(5), Reading::Not(CatchUpPlan::Gone { earliest: Seq(10) }));

@@ -236,7 +236,8 @@ fn a_reader_follows_the_registers_through_splits_and_expiry() {
             prompt.read(&shards, rng.random_range(0..=seed as usize % 5));
             late.read(&shards, usize::from(step > seed * 10));
         }
-        let stored = |id: String| Some((id.clone(), (&f.shard.register(&id).unwrap()?).into()));
+        let stored =
+            |id: String| Some((id.clone(), SavedRegister::of(&f.shard.register(&id).unwrap()?)));
         let expected: BTreeMap<_, _> = (0..60).filter_map(|id| stored(id.to_string())).collect();
         for reader in [&mut prompt, &mut late] {
             reader.read(&shards, usize::MAX);

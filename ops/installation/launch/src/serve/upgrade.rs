@@ -152,9 +152,9 @@ mod tests {
         let after_restart = |record: Option<&str>, is_new| {
             let dir = tempfile::tempdir().unwrap();
             record.into_iter().for_each(|text| fs::write(dir.path().join(FILE), text).unwrap());
-            let first = derived_retention_hours(dir.path(), is_new).unwrap();
+            let first = derived_retention_hours(dir.path(), "2", is_new).unwrap();
             switch(dir.path(), "2", is_new).unwrap();
-            assert_eq!(derived_retention_hours(dir.path(), false).unwrap(), first);
+            assert_eq!(derived_retention_hours(dir.path(), "2", false).unwrap(), first);
             first
         };
         let earlier = Some(r#"{"release":"1","steps_done":2}"#);
