@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use platbook_node::recovery::{Recovery, Survivors};
+use platbook_protocol::frame::Compressor;
 use platbook_protocol::history::calls::ZipEras;
 use platbook_protocol::level::{Level, Levels};
 use platbook_protocol::op::OpList;
@@ -29,7 +30,9 @@ async fn old_cluster(nodes: u64, level: u32) -> Cluster {
     cluster.start_all().await;
     cluster.ready().await;
     assert_eq!(cluster.learn_map().await.level, Level(level));
-    cluster.put("first", ZIP, b"{}").await;
+    // A recovery drops a row whose frame it cannot read.
+    let frame = Compressor::try_new(None).unwrap().compress(b"{}").unwrap();
+    cluster.put("first", ZIP, &frame).await;
     cluster
 }
 
