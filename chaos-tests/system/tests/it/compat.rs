@@ -19,10 +19,11 @@ use crate::{chart, python, quick_start};
 const SCRIPTS: &str = "ops/cli/tests/python";
 
 /// Extracts the release `$0` into `$1`, with the current Python client in the place of its own.
+/// The test of the wheel compares its version with that in `Cargo.toml`.
 const EXTRACT: &str = r#"
 git archive "$0" | tar -x -C "$1"
 rm -r "$1/client/python/platbook"
-cp -r client/python/platbook "$1/client/python"
+cp -r --parents client/python/platbook client/python/pyproject.toml Cargo.toml "$1"
 "#;
 
 /// An application's manifest, without the dependencies on this checkout.
