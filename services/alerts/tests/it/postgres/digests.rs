@@ -119,8 +119,8 @@ async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
 async fn a_digest_of_an_earlier_format_keeps_its_matches_and_sends_one_email() {
     let site = Site::start().await;
     let mut alerts = site.alerts(&[]).await;
-    site.put(&alerts, &[("elm", 2_000)]).await;
     save(&alerts, "ada", json!({})).await;
+    site.put(&alerts, &[("elm", 2_000)]).await;
     alerts.process.terminate(crate::service::TIMEOUT).await.unwrap();
     // Such a format has queued the match, and has scheduled the search for its digest.
     let queued = r#"INSERT INTO notifications SELECT id, 'elm',
