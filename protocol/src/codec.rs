@@ -1,16 +1,17 @@
 //! Bincode encoding with a version byte, a size limit and rejection of trailing bytes.
 
-use crate::group::codec::{join_owner, take_owner};
-use crate::group::{ConsumerGroup, GroupSettings};
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{BorrowDecode, Decode, Encode};
 
+use crate::group::codec::{join_owner, take_owner};
+use crate::group::{ConsumerGroup, GroupSettings};
 use crate::level::{Level, Levels};
 use crate::map::{ClusterId, ShardMap, Transitions};
 use crate::register::{Upsert, Version};
+use crate::rpc::Consistency;
 use crate::{ListingId, SlotRange, Zip};
 
 /// The first byte of every encoded message. It does not change between releases; the protocol
@@ -215,6 +216,25 @@ impl<Context> Decode<Context> for ConsumerGroup {
 }
 
 bincode::impl_borrow_decode!(ConsumerGroup);
+
+// The derived encoding would number the variants by position.
+impl Encode for Consistency {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (*self as u32).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Consistency {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        match u32::decode(decoder)? {
+            0 => Ok(Consistency::Linearizable),
+            2 => Ok(Consistency::Applied),
+            other => Err(DecodeError::OtherString(format!("unknown consistency {other}"))),
+        }
+    }
+}
+
+bincode::impl_borrow_decode!(Consistency);
 
 /// The first byte of a map that includes its format level. Level 1 maps start with the cluster ID
 /// as a varint, which never starts with this byte.

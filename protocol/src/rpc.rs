@@ -3,9 +3,6 @@
 //! Each request is an HTTP/2 `POST` to the path documented on its type, with a body encoded by
 //! [`crate::codec`]. Each response is a `Result<T, RpcError>`, except for streams such as [`scan`].
 
-use bincode::de::Decoder;
-use bincode::enc::Encoder;
-use bincode::error::{DecodeError, EncodeError};
 use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::ExpectedSlots;
@@ -25,25 +22,6 @@ pub enum Consistency {
     // The number 1 is retired.
     Applied = 2,
 }
-
-// The derived encoding would number the variants by position.
-impl Encode for Consistency {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        (*self as u32).encode(encoder)
-    }
-}
-
-impl<Context> Decode<Context> for Consistency {
-    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        match u32::decode(decoder)? {
-            0 => Ok(Consistency::Linearizable),
-            2 => Ok(Consistency::Applied),
-            other => Err(DecodeError::OtherString(format!("unknown consistency {other}"))),
-        }
-    }
-}
-
-bincode::impl_borrow_decode!(Consistency);
 
 /// An RPC error. This type defines whether a failure is retryable, final or of unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
