@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use http::StatusCode;
 use platbook_protocol::NodeId;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::replication::{NodeProgress, ReplicaState, assess_replicas};
 
-use crate::client::{self, CallError};
+use crate::client;
 use crate::node::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +33,7 @@ pub(crate) fn own(node: &Node) -> NodeProgress {
     NodeProgress { unreached: partners, ..report }
 }
 
-/// The reports of a cluster. Nodes of earlier releases are in neither field.
+/// The reports of a cluster.
 pub(crate) struct Reports {
     pub(crate) by_node: BTreeMap<NodeId, NodeProgress>,
     pub(crate) silent: BTreeSet<NodeId>,
@@ -54,7 +53,6 @@ pub(crate) async fn collect(node: &Node, map: &ShardMap) -> Reports {
     for (id, response) in responses {
         match response {
             Ok(report) => _ = by_node.insert(id, report),
-            Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => {}
             Err(_) => _ = silent.insert(id),
         }
     }

@@ -50,7 +50,7 @@ impl Reservations {
 }
 
 /// Records that a snapshot filled the disk after `bytes`, so that the same attempt is not repeated.
-/// The announced size is an estimate, and earlier releases announce none.
+/// The announced size is only an estimate.
 pub(crate) fn on_overflow(node: &Node, group: &RaftGroup, bytes: u64) {
     let overflow = (Instant::now(), bytes);
     node.catch_up().reservations.transfers().overflows.insert(group.shard(), overflow);

@@ -157,7 +157,6 @@ async fn conclude(node: &Node, shard: ShardId, step: Step, progress: &mut Progre
                 let is_outvoted = verdict == Verdict::Minority(*replica);
                 contents::ask_outvoted(node, shard, replica, since, is_outvoted)
             });
-            // A replica of an earlier release gives no answer.
             let answers = join_all(checks).await;
             let is_disputed = answers.iter().flatten().all(|answer| *answer == Soundness::Sound);
             if !std::mem::replace(&mut progress.is_disputed, is_disputed) && is_disputed {

@@ -9,8 +9,7 @@
 //!
 //! - Only hashes of the same index are compared, so lag, snapshots and splits cannot cause a
 //!   difference.
-//! - A step counts only if every replica takes part. A node of an earlier release therefore
-//!   suspends the comparison of its shards.
+//! - A step counts only if every replica takes part.
 //! - A difference deletes nothing, because a majority may consist of a damaged replica and its
 //!   copy. If it occurs twice in a row, each replica [checks itself](crate::contents).
 

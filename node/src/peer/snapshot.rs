@@ -25,7 +25,7 @@ use super::link::LinkError;
 pub(crate) const SNAPSHOT_PATH: &str = "/raft/snapshot";
 
 /// The pause before a snapshot is offered again to a receiver that had no room for it.
-pub(crate) const NO_ROOM_PAUSE: Duration = Duration::from_secs(2);
+const NO_ROOM_PAUSE: Duration = Duration::from_secs(2);
 
 const CHUNKS_AHEAD: usize = 2;
 const PART_BYTES_MAX: usize = 64 << 20;
@@ -158,11 +158,6 @@ async fn scan(
         }
         let read;
         (read, snapshot) = blocking(move || (snapshot.next_chunk(chunk_bytes), snapshot)).await?;
-        if read.is_err() {
-            // End the body inside a part. An earlier release passes one that ends cleanly to Raft,
-            // where the failed installation would stop its replica.
-            let _ = chunks.send(Bytes::from_static(&[0])).await;
-        }
         next = read?;
     }
     Ok(())

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::service::{RpcResponse, bytes, text};
 use crate::catch_up::room;
 use crate::node::Node;
-use crate::peer::snapshot::{Failure, NO_ROOM_PAUSE, Parts};
+use crate::peer::snapshot::{Failure, Parts};
 use crate::raft::RaftGroup;
 
 /// The end of a transfer that did not fail.
@@ -37,19 +37,13 @@ pub(super) async fn receive_snapshot(node: &Arc<Node>, request: Request<Incoming
     let Some(group) = group else {
         return text(StatusCode::NOT_FOUND, "replica not found on this node");
     };
-    let size = number("bytes");
-    match receive(node, &group, size.unwrap_or(0), Parts::new(request.into_body())).await {
+    let size = number("bytes").unwrap_or(0);
+    match receive(node, &group, size, Parts::new(request.into_body())).await {
         Ok(Outcome::Installed { vote }) => {
             info!(shard, replica, "snapshot installed");
             bytes(StatusCode::OK, vote)
         }
-        Ok(Outcome::NoRoom { reason }) => {
-            // A leader of an earlier release announces no size, and retries almost immediately.
-            if size.is_none() {
-                tokio::time::sleep(NO_ROOM_PAUSE).await;
-            }
-            text(StatusCode::INSUFFICIENT_STORAGE, reason)
-        }
+        Ok(Outcome::NoRoom { reason }) => text(StatusCode::INSUFFICIENT_STORAGE, reason),
         Err(error) => {
             warn!(shard, replica, %error, "failed to install snapshot");
             text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
