@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use platbook_protocol::problem::{Code, Problem};
 use platbook_queue::ServeConfig;
 use platbook_watch::Awaited;
 use serde_json::{Value, json as value};
@@ -62,13 +61,11 @@ async fn a_new_cluster_gets_no_message_before_the_backup_is_ready_even_after_a_s
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_backup_does_not_stop_the_feed_of_a_filled_restored_or_earlier_cluster() {
+async fn a_failed_backup_does_not_stop_the_feed_of_a_filled_or_restored_cluster() {
     let backup = Scripted::start(async |_| json(503, value!({}))).await;
-    let forbidden = Problem::new(Code::Forbidden, "").to_value();
     for states in [
         [cluster("serving", None), cluster("serving", None)],
         [cluster("restoring", None), cluster("serving", Some("end"))],
-        [(403, forbidden.clone()), (403, forbidden)],
     ] {
         let (setup, running) = start(states, &backup).await;
         setup.until_empty().await;

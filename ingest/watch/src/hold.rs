@@ -8,10 +8,9 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
-use platbook_client::{Client, Error};
+use platbook_client::Client;
 use platbook_http::{Endpoint, Limits, SecretUrl};
 use platbook_protocol::backup::{RestoreState, RestoreStatus};
-use platbook_protocol::problem::Code;
 use platbook_server::last_error::LastError;
 use platbook_server::metrics::Page;
 use platbook_tls::{Identity, IdentityUsage, Source};
@@ -86,7 +85,6 @@ impl Hold {
             match store.admin().restore_status().await {
                 Ok(status) if is_established(&status, was_empty) => break,
                 Ok(_) => was_empty = true,
-                Err(error) if is_earlier_release(&error) && !was_empty => break,
                 Err(error) => tracing::warn!(%error, "cannot tell whether the cluster is empty"),
             }
             let Some(obstacle) = awaited.obstacle().await else { break };
@@ -117,10 +115,4 @@ impl Hold {
 /// be a stray write of an application, so only a finished restore ends it.
 fn is_established(status: &RestoreStatus, was_empty: bool) -> bool {
     status.state == RestoreState::Serving && (!was_empty || status.token.is_some())
-}
-
-/// An earlier router lacks the route, or reserves it for the `follow` permission.
-fn is_earlier_release(error: &Error) -> bool {
-    let code = error.problem().and_then(|problem| problem.known_code());
-    matches!(code, Some(Code::EarlierRelease | Code::Forbidden | Code::NotFound))
 }
