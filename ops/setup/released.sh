@@ -39,7 +39,8 @@ git -C "$here/../.." archive "$commit" | tar -x --touch -C "$work/source"
 echo "released: building $commit; this happens once, and takes minutes" >&2
 # Rebuild RocksDB only if the commit uses a different version.
 setup=$here
-cmp -s "$here/rocksdb/Cargo.lock" "$work/source/ops/setup/rocksdb/Cargo.lock" || setup=$work/source/ops/setup
+rocksdb_of() { grep --after-context=1 '^name = "librocksdb-sys"' "$1/rocksdb/Cargo.lock"; }
+[ "$(rocksdb_of "$here")" = "$(rocksdb_of "$work/source/ops/setup")" ] || setup=$work/source/ops/setup
 if [ -z "$optimised" ]; then
     ROCKSDB_LIB_DIR=$("$setup/rocksdb.sh") || exit 1
 elif [ "$setup" != "$here" ] || [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
