@@ -33,7 +33,8 @@ const CORE_FIELDS = Object.entries({
   modified: "Last modified",
 });
 const ENCODINGS = Object.entries({
-  "": "UTF-8",
+  "": "Default",
+  "utf-8": "UTF-8",
   "windows-1252": "Windows-1252",
   "utf-16le": "UTF-16 LE",
   "utf-16be": "UTF-16 BE",
