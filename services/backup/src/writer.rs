@@ -96,7 +96,7 @@ impl Job {
         self.clock.wall()
     }
 
-    /// Returns the cluster time or, with a router of an earlier release, this machine's.
+    /// Returns the cluster time or, until the router has learned it, this machine's.
     async fn cluster_time(&self) -> Result<TimeMs, SinkError> {
         Ok(self.client.admin().cluster_status().await?.now.unwrap_or_else(|| self.now()))
     }
