@@ -80,6 +80,11 @@ pub struct UnknownName {
     known: &'static str,
 }
 
+impl Encoding {
+    /// UTF-8. Stating it overrides the declaration of a RETS response.
+    pub const UTF_8: Encoding = Encoding(&encoding_rs::UTF_8_INIT);
+}
+
 impl FromStr for Encoding {
     type Err = UnknownName;
 

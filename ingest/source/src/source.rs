@@ -19,7 +19,7 @@ pub struct SourceArgs {
     #[arg(long, value_name = "FILE")]
     mapping: Option<PathBuf>,
     /// Encoding of files without a byte-order mark: utf-8, windows-1252, utf-16le or utf-16be
-    /// [default: utf-8]
+    /// [default: utf-8, or what a RETS response declares]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
     /// Decimal separator in tabular files, `point` or `comma` [default: detected from the file]

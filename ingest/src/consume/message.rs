@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
-use platbook_input::{BadRecord, Input, Options, RecordCode};
+use platbook_input::{BadRecord, Encoding, Input, Options, RecordCode};
 use platbook_parser::forward::QueueOrder;
 use platbook_parser::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::TimeMs;
@@ -183,6 +183,8 @@ pub(super) fn adopt(
 pub(super) fn input(parser: &Parser, body: &[u8]) -> Input {
     let mut input = Input::new(Options {
         id_name: parser.id_name().to_string(),
+        // The queue carries only UTF-8, whatever a RETS response declares. An object in S3 may not.
+        encoding: str::from_utf8(body).is_ok().then_some(Encoding::UTF_8),
         record_bytes_max: MESSAGE_BYTES_MAX,
         unpacked_bytes_max: MESSAGE_BYTES_MAX as u64,
         ..Options::default()
@@ -322,6 +324,13 @@ mod tests {
             r#"{"s3BucketName":"b","s3Key":"k"}]"#
         );
         assert_eq!(line(pointer, None).as_deref(), Ok("b/k"));
+    }
+
+    #[test]
+    fn a_rets_response_is_text_whatever_encoding_it_declares() {
+        let response = "<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?>\n<RETS ReplyCode=\"0\">\n\
+            <COLUMNS>\tListingKey\tCity\t</COLUMNS>\n<DATA>\ta\tSan José\t</DATA>\n</RETS>";
+        assert!(line(response, None).expect("a listing").contains("San José"));
     }
 
     /// Regression test: SNS retries for weeks, so using the queue's time let an old delete override
