@@ -71,7 +71,7 @@ impl<'a> CopyQuery<'a> {
             },
             Ok((status, _)) | Err(ScrapeError::Status(status)) => match status {
                 401 | 403 => "it refused these credentials".into(),
-                404 => "it runs an earlier release, or the URL belongs to another service".into(),
+                404 => "the URL belongs to another service".into(),
                 503 => "it is not ready".into(),
                 _ => format!("it returned status {status}"),
             },
@@ -105,7 +105,7 @@ impl<'a> CopyQuery<'a> {
             return self.copy(None, "has nothing to receive, because the store has no change");
         };
         let Some(position) = metrics.max("sink_position_timestamp_seconds") else {
-            return self.copy(None, "reports no position; it may run an earlier release");
+            return self.copy(None, "reports no position in the change stream");
         };
         if position <= 0.0 {
             return self.copy(None, "has no position yet, as during its first snapshot");

@@ -36,7 +36,7 @@ fn copies_are_judged_by_lookup_or_by_position() {
         ("backup", &deleted, at(101), Some(true), "should have the delete"),
         ("warehouse", &live, at(70), Some(false), "is 30 s earlier"),
         ("warehouse", &live, at(0), None, "no position yet"),
-        ("kafka", &live, status(200), None, "earlier release"),
+        ("kafka", &live, status(200), None, "reports no position"),
         ("kafka", &unknown, at(101), None, "nothing to receive"),
         ("kafka", &unwritten, at(101), None, "nothing to receive"),
     ] {
