@@ -7,6 +7,5 @@
 - `pull` imitates a RESO Web API.
 - `truth` compares every answer with a simulated market.
 - `kubernetes` kills the processes of replicated installations.
-- `released` runs the tests of earlier releases.
 - `capacity` measures the whole system.
 """
