@@ -53,6 +53,7 @@ async fn a_service_that_cannot_answer_does_not_fail_the_command() {
     let wrong = &store.router;
     let words =
         format!("A --monitor router=http://{wrong},search=http://{wrong},comps=http://{dead}");
-    let phrases = ["search could not be checked: it runs an earlier", "comps could not be checked"];
+    let phrases =
+        ["search could not be checked: the URL belongs to another", "comps could not be checked"];
     assert_eq!(store.explains(&words, "live", &phrases)["services"].as_array().unwrap().len(), 2);
 }
