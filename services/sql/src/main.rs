@@ -67,8 +67,8 @@ struct Cli {
     #[command(flatten)]
     logging: LoggingArgs,
     /// SQL text, `-` to read it from standard input, or a predefined query such as `@prices`
-    // A query can start with a `--` comment.
-    #[arg(allow_hyphen_values = true, value_name = "SQL|@NAME", required = true)]
+    #[arg(allow_hyphen_values = true, value_parser = not_a_flag)]
+    #[arg(value_name = "SQL|@NAME", required = true)]
     query: Option<String>,
     /// Values to bind to $1, $2 and so on
     #[arg(value_name = "VALUE")]
@@ -103,6 +103,15 @@ struct Cli {
 enum Action {
     /// Serve read-only queries to psql, pandas and other PostgreSQL clients
     Serve(serve::ServeArgs),
+}
+
+/// A query can start with a `--` comment, so an unknown flag arrives in its place. Such a query has
+/// a second line, which a flag does not.
+fn not_a_flag(word: &str) -> Result<String, &'static str> {
+    if word.starts_with('-') && word != "-" && !word.contains(['\n', '\r']) {
+        return Err("there is no such flag");
+    }
+    Ok(word.to_string())
 }
 
 fn main() {
@@ -186,10 +195,21 @@ async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> 
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{CommandFactory, Parser};
     use platbook_program::flags;
 
     use super::Cli;
+
+    #[test]
+    fn an_unknown_flag_is_not_taken_for_a_comment() {
+        for flag in ["--at", "--at=tables", "-x"] {
+            let error = Cli::try_parse_from(["sql", flag, "SELECT 1"]).unwrap_err().to_string();
+            assert!(error.contains(flag) && error.contains("no such flag"), "{error}");
+        }
+        for query in ["-", "-- one\nSELECT 1", "SELECT -1"] {
+            assert_eq!(Cli::try_parse_from(["sql", query]).unwrap().query.unwrap(), query);
+        }
+    }
 
     #[test]
     fn flags_follow_the_conventions() {
