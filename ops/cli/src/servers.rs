@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
+use clap::error::ErrorKind;
 use platbook_http::SecretUrl;
 use platbook_ingest::send::{send, terminal_progress};
 use platbook_ingest::{IngestConfig, Ingester, SendConfig};
@@ -32,7 +33,11 @@ pub(crate) struct FeedArgs {
 impl FeedArgs {
     /// Returns whether the subcommand calls a running installation.
     pub(crate) fn is_client(&self) -> bool {
-        matches!(self.action, FeedAction::Accept(_) | FeedAction::Dismiss(_))
+        match &self.action {
+            FeedAction::Serve(_) => false,
+            FeedAction::Send(config) => config.queue.queue_url.is_empty(),
+            FeedAction::Accept(_) | FeedAction::Dismiss(_) => true,
+        }
     }
 }
 
@@ -42,11 +47,18 @@ enum FeedAction {
     /// Run an SQS-compatible queue, with optional fault injection
     Serve(Box<QueueArgs>),
     /// Send NDJSON files to a queue, one message per line
+    #[command(mut_arg("queue_url", optional_queue))]
     Send(SendConfig),
     /// Accept the new shape of a queue or pulled source, which ends the findings of the feed watch
     Accept(Box<feed_accept::AcceptArgs>),
     /// Dismiss the finding that messages of a queue may have expired unread
     Dismiss(Box<feed_gaps::DismissArgs>),
+}
+
+/// Lets `feed send` be parsed before a local installation has been looked for.
+fn optional_queue(flag: clap::Arg) -> clap::Arg {
+    let help = "URL of the queue; defaults to that of a running `platbook dev` or demo";
+    flag.required(false).default_value("").hide_default_value(true).help(help)
 }
 
 /// Arguments of `feed serve`.
@@ -73,6 +85,10 @@ pub(crate) fn run_feed(args: FeedArgs) -> anyhow::Result<()> {
         }),
         FeedAction::Dismiss(args) => shutdown::runtime()?.block_on(feed_gaps::dismiss(*args)),
         FeedAction::Accept(args) => shutdown::runtime()?.block_on(feed_accept::run(*args)),
+        FeedAction::Send(config) if config.queue.queue_url.is_empty() => {
+            let message = "--queue-url is required, because no local queue was found\n";
+            clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit()
+        }
         FeedAction::Send(config) => shutdown::serve(|stop| async {
             let sent = send(config, stop, terminal_progress()).await?;
             let cut = if sent.is_cut_short { ", then stopped" } else { "" };

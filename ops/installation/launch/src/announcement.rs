@@ -80,6 +80,9 @@ fn client_configuration(installation: &Installation) -> Result<Table> {
     let mut file = Table::new();
     let monitors = installation.monitors(|part| part.service != Service::Router);
     set(&mut file, &["client", "monitor"], monitors);
+    if installation.queue.is_some() {
+        set(&mut file, &["feed", "send", "queue_url"], installation.queue_url());
+    }
     let others = [
         (Service::Alerts, ["console", "alerts"]),
         (Service::Console, ["console", "public_url"]),

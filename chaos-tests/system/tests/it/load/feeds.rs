@@ -288,10 +288,20 @@ async fn commands_find_a_moved_dev_by_its_variables_or_by_themselves() {
     for port in [8_080, 8_081, 8_082, 8_088] {
         std::net::TcpListener::bind(("127.0.0.1", port)).expect("the default ports are free");
     }
-    let mut bare = Command::new(crate::platbook_path());
-    bare.args(["explain", "R1"]).env_clear().env("XDG_STATE_HOME", site.dir.path().join("logs"));
-    let found = bare.output().unwrap();
+    let bare = |words: &[&str], state: &str| {
+        let mut command = Command::new(crate::platbook_path());
+        command.args(words).current_dir(site.dir.path()).env_clear();
+        command.env("XDG_STATE_HOME", site.dir.path().join(state)).output().unwrap()
+    };
+    let found = bare(&["explain", "R1"], "logs");
     let notice = format!("using the installation at http://{}", site.router);
     assert!(found.status.success() && stderr(&found).contains(&notice), "{found:?}");
     assert!(String::from_utf8_lossy(&found.stdout).contains("comps"), "{found:?}");
+
+    let message = r#"{"ListingKey":"Q1","PostalCode":"98004"}"#;
+    std::fs::write(site.dir.path().join("message.ndjson"), message).unwrap();
+    let sent = bare(&["feed", "send", "message.ndjson"], "logs");
+    assert_eq!(sent.stdout, b"1 messages sent\n", "{sent:?}");
+    let alone = bare(&["feed", "send", "message.ndjson"], "elsewhere");
+    assert!(alone.status.code() == Some(2) && stderr(&alone).contains("--queue-url"), "{alone:?}");
 }
