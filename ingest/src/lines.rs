@@ -112,7 +112,7 @@ fn next_line(
     while line.last().is_some_and(|byte| matches!(byte, b'\n' | b'\r')) {
         line.pop();
     }
-    String::from_utf8(line).map(Some).map_err(|_| bad("not UTF-8"))
+    String::from_utf8(line).map(Some).map_err(|_| bad("not UTF-8; save the file in that encoding"))
 }
 
 fn open(path: &Path, bytes_read: &Arc<AtomicU64>) -> Result<Box<dyn BufRead + Send>, LineError> {
@@ -180,6 +180,6 @@ mod tests {
         let mut lines = Lines::new(vec![path], Arc::default());
         lines.try_next().unwrap();
         let error = lines.try_next().expect_err("not UTF-8").to_string();
-        assert!(error.ends_with("bad.ndjson, line 2: not UTF-8"), "{error}");
+        assert!(error.contains("bad.ndjson, line 2: not UTF-8; save"), "{error}");
     }
 }

@@ -29,11 +29,12 @@ pub(crate) const ARCHIVE: ShapeError =
 /// The error for input that has a zero in one of its first two bytes.
 pub(crate) const UNMARKED_UTF_16: ShapeError = ShapeError::Foreign {
     what: "binary data, or UTF-16 without a byte-order mark",
-    remedy: "save it as UTF-8, or pass --encoding, such as utf-16le or utf-16be",
+    remedy: "save it as UTF-8, or on the command line pass --encoding, such as utf-16le or \
+             utf-16be",
 };
 /// The advice for text that is not UTF-8.
 pub(crate) const NAME_ENCODING: &str =
-    "save the file as UTF-8, or pass --encoding, such as windows-1252";
+    "save the file as UTF-8, or on the command line pass --encoding, such as windows-1252";
 /// The error for a header with bytes that are not UTF-8.
 pub(crate) const HEADER_NOT_UTF_8: ShapeError =
     ShapeError::Foreign { what: "a table whose header is not UTF-8", remedy: NAME_ENCODING };

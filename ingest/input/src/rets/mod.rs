@@ -26,7 +26,8 @@ const PROLOG_BYTES_MAX: usize = 4 << 10;
 const SUCCESS: &str = "0";
 const NO_RECORDS: &str = "20201";
 const MORE_RECORDS: &str = "20208";
-const MISLABELLED: &str = "correct the declaration, or pass --encoding, such as utf-8";
+const MISLABELLED: &str =
+    "correct the declaration, or on the command line pass --encoding, such as utf-8";
 const MISLABELLED_HEADER: ShapeError = ShapeError::Foreign {
     what: "a RETS response whose COLUMNS are not in the declared encoding",
     remedy: MISLABELLED,
@@ -259,7 +260,7 @@ fn decode(text: &[u8], declared: Encoding) -> Result<Cow<'_, str>, BadRecord> {
     let is_utf_8 = !text.is_ascii() && std::str::from_utf8(text).is_ok();
     let decoded = declared.0.decode_without_bom_handling_and_without_replacement(text);
     decoded.filter(|_| !is_utf_8).ok_or_else(|| {
-        let detail = format!("the row is not in the declared encoding, {declared}; {MISLABELLED}");
+        let detail = format!("the row is not in the declared encoding; {MISLABELLED}");
         BadRecord { code: RecordCode::BadUtf8, detail }
     })
 }

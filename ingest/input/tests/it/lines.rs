@@ -37,7 +37,7 @@ fn a_line_with_invalid_utf_8_does_not_affect_others() {
     let input = b"{\"ListingKey\":\"a\"}\n{\"x\":\"Sub-Zero\xAE\"}\n{\"ListingKey\":\"b\"}\n";
     let found = read_with(input, &Options::default());
     let bad = "bad_utf8: byte 0xAE at byte 15 of the line is not UTF-8; save the file as \
-         UTF-8, or pass --encoding, such as windows-1252";
+         UTF-8, or on the command line pass --encoding, such as windows-1252";
     assert_eq!(found.records[1], (2, Err(bad.to_string())));
     assert_eq!(found.records.len(), 3);
     let options = Options { encoding: "windows-1252".parse().ok(), ..Options::default() };

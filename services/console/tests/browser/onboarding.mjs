@@ -198,6 +198,15 @@ describe("an empty installation", () => {
   it("does not load what the command would refuse, and reports rejected records", async () => {
     await choose("empty.csv", "");
     await see(page, "The file is empty");
+    await choose(
+      "mislabelled.xml",
+      `<?xml version="1.0" encoding="ISO-8859-1"?><RETS ReplyCode="0">
+      <COLUMNS>\tListingKey\tZip\tCity\t</COLUMNS><DATA>\tr\t97218\tCañon\t</DATA></RETS>`,
+    );
+    await see(page, "Nothing can be loaded");
+    await pick("Encoding", "UTF-8");
+    await see(page, "Cañon");
+    await press(page, "Discard");
     const rows = [..."abcde", ""].map((id) => `${id},97218,Active,1850,Y,<b>Caf\xe9\n`);
     await choose(
       "<i>homes.csv",

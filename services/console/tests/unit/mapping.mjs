@@ -60,5 +60,9 @@ it("names a control instead of a flag, and drops the advice that has no control"
     withoutFlags("5 look like rents. If they are right, pass --accept low-prices"),
     "5 look like rents. If they are right, confirm that under Meanings",
   );
+  assert.equal(
+    withoutFlags("save it, or on the command line pass --encoding, such as utf-8"),
+    "save it, or pass the encoding under File options, such as utf-8",
+  );
   assert.equal(withoutFlags("all are stale; pass --copy-wins to win"), "all are stale");
 });

@@ -11,6 +11,7 @@ const REMEDIES = [
   [/a --mapping file/g, "the mapping file below"],
   [/--rejects saves all of them/, "all can be downloaded after the load"],
   [/pass --accept [\w-]+/g, "confirm that under Meanings"],
+  [/on the command line (?=pass --)/g, ""],
   [/pass --overwrite/g, "choose Overwrite under File options"],
   [
     /(pass|with|use|set) --(time-zone|encoding)( [\w/-]*[A-Z\d][\w/-]*)?/g,
