@@ -316,7 +316,11 @@ impl Node {
         let deadline = tokio::time::Instant::now() + HAND_OVER_TIMEOUT;
         let left = replicas::transfer_all_leaderships(self, deadline).await;
         if left > 0 {
-            warn!(left, "leadership transfer timed out");
+            let is_late = tokio::time::Instant::now() >= deadline;
+            match is_late {
+                true => warn!(left, "leadership transfer timed out"),
+                false => info!(left, "no other node is available to take over leadership"),
+            }
         }
     }
 
