@@ -1,6 +1,7 @@
 //! The faults that a run can inject. Every fault is undone: by the run, at its end, or by the
 //! watchdog if the process dies.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// One kind of fault.
@@ -196,9 +197,12 @@ impl FromStr for Fault {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Fault, String> {
-        Fault::ALL.into_iter().find(|fault| fault.name() == name).ok_or_else(|| {
-            let known: Vec<&str> = Fault::ALL.into_iter().map(Fault::name).collect();
-            format!("unknown fault `{name}`; expected one of: all, oneway, {}", known.join(", "))
+        // LLVM unrolls a search of this many constant names, and then takes many minutes to
+        // optimise the result. The map keeps the names from being constants.
+        let known = BTreeMap::from(Fault::ALL.map(|fault| (fault.name(), fault)));
+        known.get(name).copied().ok_or_else(|| {
+            let known = Fault::ALL.map(Fault::name).join(", ");
+            format!("unknown fault `{name}`; expected one of: all, oneway, {known}")
         })
     }
 }
