@@ -87,6 +87,8 @@ fn main() {
 fn measure(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let Cli { logging, action, .. } = invocation.cli;
     logging::start(&logging)?;
+    // The data is synthetic, and PostgreSQL may run as another user in these directories.
+    platbook_program::private::allow_public_files();
     interruptible(act(action), true)
 }
 

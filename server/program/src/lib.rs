@@ -3,7 +3,7 @@
 //! [`mod@run`] is the entry point: it loads the [`settings`], calls the program and maps the result
 //! to an exit code. Results go to stdout through [`output`], and logs to stderr through
 //! [`logging`]. Servers use [`shutdown`] to drain on a signal. Commands with heavy dependencies are
-//! separate executables, which [`sibling`] locates.
+//! separate executables, which [`sibling`] locates. Files are [`private`] to the user.
 
 pub mod allocator;
 pub mod background;
@@ -16,6 +16,7 @@ pub mod output;
 mod pages;
 mod panics;
 pub mod parent;
+pub mod private;
 mod reference;
 pub mod run;
 pub mod scratch;

@@ -36,11 +36,12 @@ pub fn run_with<C: Parser>(
         let written = pages::write(C::command(), &dir);
         ending::end(written.map_or_else(|error| fail(&error.into(), EXIT_FAILURE), |()| 0));
     }
-    let invocation = match settings::read(words, scope) {
-        Ok(invocation) => invocation,
+    let (invocation, directories) = match settings::read_with_directories(words, scope) {
+        Ok(read) => read,
         Err(settings::Error::Usage(error)) => error.exit(),
         Err(error) => ending::end(fail(&error.into(), EXIT_USAGE)),
     };
+    directories.protect();
     parent::die_with_it();
     panics::stop_on_panic();
     ending::end(match work(invocation) {

@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use crate::flags;
+use crate::private::Directories;
 
 /// Pairs of command and key that are not inherited from enclosing tables, because the key has a
 /// different meaning for other commands.
@@ -143,6 +144,14 @@ impl File {
 
 /// Parses the command line and its configuration file.
 pub fn read<C: Parser>(argv: Vec<OsString>, scope: Scope) -> Result<Invocation<C>, Error> {
+    read_with_directories(argv, scope).map(|(invocation, _)| invocation)
+}
+
+/// Like [`read`], but also returns the directories that the command writes.
+pub(crate) fn read_with_directories<C: Parser>(
+    argv: Vec<OsString>,
+    scope: Scope,
+) -> Result<(Invocation<C>, Directories), Error> {
     let path = config_path(&argv).unwrap_or_default();
     let root = if path.as_os_str().is_empty() { Table::new() } else { load(&path)? };
     let layers = Layers {
@@ -165,8 +174,9 @@ pub fn read<C: Parser>(argv: Vec<OsString>, scope: Scope) -> Result<Invocation<C
             layers.apply_defaults(C::command(), section, &top, top.len(), &format!("{name}."))?
         }
     };
-    let cli = C::from_arg_matches(&command.try_get_matches_from(argv)?)?;
-    Ok(Invocation { cli, file: File { path, root } })
+    let matches = command.try_get_matches_from(argv)?;
+    let cli = C::from_arg_matches(&matches)?;
+    Ok((Invocation { cli, file: File { path, root } }, Directories::of(scope.command, &matches)))
 }
 
 /// Finds the configuration file, which must be loaded before clap parses the arguments.

@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -28,7 +29,10 @@ impl<const N: usize> SpillWriter<N> {
     /// Creates the files in a new subdirectory of `parent`, which is removed on drop.
     pub fn create(parent: &Path) -> anyhow::Result<Self> {
         let failed = || format!("cannot create temporary files in {}", parent.display());
-        let dir = TempDir::with_prefix_in("platbook-spill-", parent).with_context(failed)?;
+        // The umask of a program that shares the tables lets others read.
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("platbook-spill-").permissions(PermissionsExt::from_mode(0o700));
+        let dir = builder.tempdir_in(parent).with_context(failed)?;
         let mut files = Vec::with_capacity(PARTITIONS);
         for partition in 0..PARTITIONS {
             let file = File::create(path(&dir, partition)).with_context(failed)?;
