@@ -34,7 +34,9 @@ class Authority:
         service = role.removesuffix("-identity")
         subject = ("client", f"platbook-{service}") if service in SERVICES else (role, "platbook")
         hosts = [f"{name}.{NAMESPACE}.svc" for name in HOSTS[role]]
-        self.run("issue", *subject, "--ca", "ca", "--out", role, "--host", "platbook", *hosts)
+        # The chart's access file has the permissions of the services. The rig itself uses `client`.
+        allow = ["--allow=read,write,follow,users"] if role == "client" else []
+        self.run("issue", *subject, *allow, "--ca", "ca", "--out", role, "--host", "platbook", *hosts)
 
     def secret(self, role):
         return f"platbook-{role}", f"--from-file={self.directory / role}", "--namespace", NAMESPACE

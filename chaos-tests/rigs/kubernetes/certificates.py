@@ -40,7 +40,9 @@ class Issuer:
         names = [x509.DNSName(name) for name in spec["dnsNames"]]
         names += [x509.UniformResourceIdentifier(uri) for uri in spec["uris"]]
         usages = [USAGES[usage] for usage in spec["usages"] if usage in USAGES]
-        builder = self.begin(x509.Name([]), key, 30)
+        units = spec.get("subject", {}).get("organizationalUnits", [])
+        subject = x509.Name([x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units])
+        builder = self.begin(subject, key, 30)
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=True)
         certificate = builder.add_extension(x509.ExtendedKeyUsage(usages), False).sign(self.key, hashes.SHA256())
         private = key.private_bytes(

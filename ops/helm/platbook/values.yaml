@@ -21,7 +21,8 @@ tls:
   identities: auto
   # The domain in the services' SPIFFE IDs. With `secret`, it must equal `platbook certs init --domain`.
   trustDomain: platbook
-  # An existing cert-manager issuer, as {name: ..., kind: ClusterIssuer}. It must allow URI SANs.
+  # An existing cert-manager issuer, as {name: ..., kind: ClusterIssuer}. It must allow URI SANs,
+  # and an organizational unit, which holds a client's permissions.
   issuer: {}
   # Certificate lifetime. Certificates are renewed after two thirds of it, without a restart.
   duration: 720h
@@ -316,9 +317,12 @@ console:
   proxyAuthenticates: false
   # Allow cluster administration from the web application.
   operator: false
-  # Admit only these and invited people: "@example.com", addresses, or just "invited". Requires
-  # `signIn`. While this is empty, anyone who can reach the console can browse.
+  # With `signIn`, the site admits only its administrators, the people whom they invite, and these:
+  # "@example.com" or addresses.
   members: []
+  # `true` lets anyone browse and sign up. If it is null, a running site that was public before this
+  # value existed stays so. Tools that render without cluster access, such as Argo CD, close it.
+  publicSite: null
   # Private accounts, by email link, OpenID Connect or both. Requires alerts.
   signIn:
     email: false

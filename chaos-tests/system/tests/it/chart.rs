@@ -201,11 +201,16 @@ fn pictures_are_opt_in_and_a_disclaimer_is_passed_literally() {
 }
 
 #[test]
-fn members_restrict_the_console_and_let_it_serve_keys() {
-    let public = render(&format!("{ALL},sql.enabled=true")).unwrap();
-    let private = render(&format!("{ALL},sql.enabled=true,console.members={{@a.org}}")).unwrap();
-    for flag in ["--members=@a.org", "--keys=https://platbook-console.default.svc:8083"] {
-        assert!(private.contains(flag) && !public.contains(flag), "{flag}");
+fn a_site_has_members_and_keys_unless_it_is_chosen_to_be_public() {
+    for (value, members) in [
+        ("replicas=1", Some("--members=invited")),
+        ("members={@a.org}", Some("--members=@a.org")),
+        ("publicSite=true", None),
+    ] {
+        let documents = render(&format!("{ALL},sql.enabled=true,console.{value}")).unwrap();
+        assert_eq!(documents.split_whitespace().find(|it| it.starts_with("--members=")), members);
+        let has_keys = documents.contains("--keys=https://platbook-console.default.svc:8083");
+        assert_eq!(has_keys, members.is_some(), "{value}");
     }
 }
 
@@ -218,6 +223,7 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("backup.to=/tmp/backup", "/backup/to"),
         ("console.signIn.email=true", "requires alerts.enabled"),
         ("console.members={@example.com}", "requires console.signIn"),
+        ("console.publicSite=true", "requires console.signIn"),
         ("console.members={example.com}", "/console/members"),
         ("tls.source=none", "/tls/source"),
         ("alerts.enabled=true,alerts.replicas=2", "requires alerts.database.secret"),

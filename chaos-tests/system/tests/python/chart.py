@@ -29,6 +29,7 @@ IMMUTABLE = {
     "Deployment": ("selector",),
     "Service": ("clusterIP",),
 }
+SHARED = "spiffe://platbook/platbook/client/platbook"
 EMBEDDED = "search.engine.url=,alerts.database.secret=,alerts.replicas=1,kafka.parts=1"
 
 Manifest = dict[str, Any]
@@ -127,7 +128,7 @@ def members(values: str) -> None:
 
 
 def sql(values: str) -> None:
-    documents = render("--set", f"{values},sql.enabled=true")
+    documents = render("--set", f"{values},sql.enabled=true,console.publicSite=true")
     check_redundant(documents)
     pod = named(documents, "Deployment", "platbook-sql")["spec"]["template"]["spec"]
     container = pod["containers"][0]
@@ -193,6 +194,15 @@ def permissions(documents: list[Manifest]) -> dict[str, set[str]]:
             for name, pod in pods.items() if name not in ("node", "router")}
 
 
+def check_certificates_state(documents: list[Manifest]) -> None:
+    """Checks that each service has the same permissions without its entry in the access file."""
+    granted = permissions(documents)
+    for _, labels, pod in workloads(documents):
+        if (name := labels["app.kubernetes.io/component"]) in granted:
+            [unit] = certificate(documents, pod)["subject"]["organizationalUnits"]
+            assert set(unit.split(" ")) == {f"platbook:{each}" for each in granted[name] or [""]}, (name, unit)
+
+
 def check_least_privilege(values: str) -> None:
     def entries(*words: str) -> dict[str, set[str]]:
         text = named(render("--set", values, *words), "ConfigMap", "platbook")["data"]["permissions.toml"]
@@ -208,13 +218,14 @@ def check_least_privilege(values: str) -> None:
 
 
 def identities(values: str) -> None:
-    public = f"{values},console.operator=false"
+    public = f"{values},console.operator=false,console.publicSite=true"
+    check_certificates_state(render("--set", f"{values},sql.enabled=true"))
     documents = render("--set", public)
     granted = permissions(documents)
     assert [name for name, allowed in granted.items() if allowed & {"ingest", "operate"}] == ["ingest", "pull"], granted
     check_least_privilege(public)
     assert [name for name, allowed in granted.items() if "users" in allowed] == ["console"], granted
-    assert permissions(render("--set", values))["console"] == {"read", "follow", "users", "operate"}
+    assert permissions(render("--set", values))["console"] == {"read", "follow", "users", "ingest", "operate"}
     assert "platbook-metrics-identity" in json.dumps(of_kind(documents, "PodMonitor"))
     assert named(documents, "ConfigMap", "platbook")["data"]["access.toml"] == "[revoked]"
 
@@ -225,8 +236,17 @@ def identities(values: str) -> None:
         assert permissions(render("--set", public, "--set-literal", f"access={access}"))["console"] == expected, access
 
     for existing in ("--is-upgrade", "--set=tls.source=secret", "--set=tls.identities=shared"):
-        text = json.dumps(render("--set", public, existing))
+        documents = render("--set", public, existing)
+        text = json.dumps(documents)
         assert "-identity" not in text and "permissions.toml" not in text, existing
+        # The console shares this identity, and reaches the accounts with it.
+        alerts = named(documents, "Deployment", "platbook-alerts")["spec"]["template"]["spec"]
+        assert mounted_file(documents, alerts, "PLATBOOK_ACCESS")["certificates"] == {
+            SHARED: {"allow": ["read", "write", "follow", "users"]}}, existing
+    check_certificates_state(documents)
+    own = f'access=[certificates."{SHARED}"]\nallow = ["read", "write", "follow"]'
+    words = ["helm", "template", "platbook", CHART, "--is-upgrade", "--set", public, "--set-literal", own]
+    assert 'add "users"' in subprocess.run(words, capture_output=True, text=True).stderr
 
 
 def administration(values: str) -> None:

@@ -138,7 +138,7 @@ containers:
       - {name: PLATBOOK_ROUTER, value: {{ .router | default (include "platbook.router" $root) | quote }}}
       {{- if eq (include "platbook.identities" $root) "perService" }}
       - {name: PLATBOOK_ACCESS, value: /etc/platbook/permissions.toml}
-      {{- else if $root.Values.access }}
+      {{- else }}
       - {name: PLATBOOK_ACCESS, value: /etc/platbook/access.toml}
       {{- end }}
       {{- with $settings.extraEnv }}

@@ -45,7 +45,9 @@ spec:
 {{- $_ := set $certificates (printf "%s-identity" $identity) (set $entry "id" $id) }}
 {{- end }}
 {{- end }}
+{{- $grants := include "platbook.grants" . | fromJson }}
 {{- range $suffix, $certificate := $certificates }}
+{{- $id := $certificate.id | default (printf "spiffe://platbook/platbook/%s/%s" $suffix $name) }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -57,7 +59,12 @@ spec:
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]
   # The SPIFFE ID carries the role. Nodes and routers authenticate by it, not by host name.
-  uris: [{{ $certificate.id | default (printf "spiffe://platbook/platbook/%s/%s" $suffix $name) | quote }}]
+  uris: [{{ quote $id }}]
+  {{- if hasKey $grants $id }}
+  # These permissions apply on a server whose access file has no entry for the ID.
+  subject:
+    organizationalUnits: [{{ get $grants $id | join " platbook:" | print "platbook:" | quote }}]
+  {{- end }}
   dnsNames:
     # A fixed server name for clients that connect by IP address, such as Prometheus.
     - platbook

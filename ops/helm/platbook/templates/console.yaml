@@ -19,7 +19,7 @@
 {{- if $signIn.email }}{{ $args = append $args "--sign-in" }}{{ end }}
 {{- range $signIn.administrators }}{{ $args = concat $args (list "--administrator" .) }}{{ end }}
 {{- end }}
-{{- range $console.members }}
+{{- range include "platbook.members" . | fromJsonArray }}
 {{- if not (or $signIn.email $signIn.oidcIssuer) }}{{ fail "console.members requires console.signIn" }}{{ end }}
 {{- $args = append $args (printf "--members=%s" .) }}
 {{- end }}

@@ -16,10 +16,16 @@ metadata:
   {{- include "platbook.metadata" $part | nindent 2 }}
 data:
   platbook.toml: {{ .Values.settings | quote }}
+  {{- if .Values.console.publicSite }}
+  # Tells later upgrades that the site closes when the value is removed.
+  public-site: "true"
+  {{- end }}
+  {{- if eq (include "platbook.identities" .) "shared" }}
+  access.toml: {{ include "platbook.access" . | quote }}
+  {{- else }}
   {{- with .Values.access }}
   access.toml: {{ . | quote }}
   {{- end }}
-  {{- if eq (include "platbook.identities" .) "perService" }}
   permissions.toml: {{ include "platbook.access" . | quote }}
   {{- with include "platbook.restrictedClient" . }}
   # Tells later upgrades that this certificate could never act for users.

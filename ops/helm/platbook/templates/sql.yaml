@@ -5,7 +5,7 @@
 {{- include "platbook.endpoint" $part }}
 {{- include "platbook.budget" $part }}
 {{- $args := list "sql" "serve" "--listen" "[::]:5433" "--warehouse" $at }}
-{{- if and .Values.console.enabled .Values.console.exposed .Values.console.members }}
+{{- if and .Values.console.enabled .Values.console.exposed (include "platbook.members" . | fromJsonArray) }}
 {{- $args = append $args (printf "--keys=https://%s-console.%s.svc:8083" (include "platbook.fullname" .) .Release.Namespace) }}
 {{- end }}
 {{- include "platbook.workload" (set $part "args" $args) }}
