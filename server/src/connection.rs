@@ -32,6 +32,7 @@ use crate::limits::Limits;
 use crate::metrics::Gauge;
 use crate::net::{TcpStream, set_user_timeout};
 use crate::renewal::Renewal;
+use crate::request_body::RequestBody;
 use crate::tasks::Tasks;
 use crate::timed_stream::TimedStream;
 
@@ -71,7 +72,7 @@ impl Connection {
     /// `stop`.
     pub(crate) async fn serve<S, B>(self, service: S)
     where
-        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>,
+        S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
         S: Clone + Send + 'static,
         S::Future: Send,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
@@ -100,7 +101,12 @@ impl Connection {
                     audit.on_admitted(admitted.as_ref().map_err(|refusal| refusal.reason));
                 }
                 let mut response = match admitted {
-                    Ok(request) => guarded(service, request, gate.needs).await.map(Either::Right),
+                    Ok(request) => {
+                        let (request, deadline) = RequestBody::of(request);
+                        let response = guarded(service, request, gate.needs).await;
+                        let refusal = deadline.refusal(response.status());
+                        refusal.map_or(response.map(Either::Right), |late| late.map(Either::Left))
+                    }
                     Err(refusal) => refusal.into_response().map(Either::Left),
                 };
                 renewal.on_response(version, response.headers_mut());

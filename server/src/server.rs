@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
-use hyper::body::Incoming;
 use hyper::rt::Executor;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +22,7 @@ use crate::error::ListenError;
 use crate::limits::Limits;
 use crate::metrics::Gauge;
 use crate::net::TcpListener;
+use crate::request_body::RequestBody;
 use crate::security::Security;
 use crate::tasks::Tasks;
 
@@ -108,7 +108,7 @@ impl Server {
     /// drain timeout for in-flight requests. Dropping the future aborts them immediately.
     pub async fn serve<S, B>(self, service: S, stop: CancellationToken)
     where
-        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>,
+        S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
         S: Clone + Send + 'static,
         S::Future: Send,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,

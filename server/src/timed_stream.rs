@@ -14,7 +14,8 @@ use crate::limits::Limits;
 const FIRST_BYTES: usize = 24;
 
 /// Adds timeouts to a stream. They fire only while a read or write is waiting for the client.
-pub(crate) struct TimedStream<S> {
+#[derive(Debug)]
+pub struct TimedStream<S> {
     stream: S,
     idle_timeout: Option<Duration>,
     write_timeout: Option<Duration>,
@@ -27,7 +28,7 @@ pub(crate) struct TimedStream<S> {
 
 impl<S> TimedStream<S> {
     /// Wraps `stream` and starts the timeout for its first bytes.
-    pub(crate) fn new(stream: S, limits: &Limits) -> TimedStream<S> {
+    pub fn new(stream: S, limits: &Limits) -> TimedStream<S> {
         let Limits { header_timeout, idle_timeout, write_timeout, .. } = *limits;
         let silence = Some(Box::pin(tokio::time::sleep(header_timeout)));
         TimedStream { stream, idle_timeout, write_timeout, read_bytes: 0, silence, stall: None }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Body, Incoming};
+use hyper::body::Body;
 use platbook_server::{
-    Clock, FullResponse, Limits, ListenError, Security, Status, WithStatus, text,
+    Clock, FullResponse, Limits, ListenError, RequestBody, Security, Status, WithStatus, text,
 };
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -194,7 +194,7 @@ impl Status for Service {
 async fn respond(
     service: Arc<Service>,
     address: SocketAddr,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
 ) -> Result<FullResponse, Infallible> {
     Ok(match request.method() {
         &Method::POST => act(&service, address, request).await,
@@ -202,7 +202,11 @@ async fn respond(
     })
 }
 
-async fn act(service: &Service, address: SocketAddr, request: Request<Incoming>) -> FullResponse {
+async fn act(
+    service: &Service,
+    address: SocketAddr,
+    request: Request<RequestBody>,
+) -> FullResponse {
     let (parts, body) = request.into_parts();
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
     let target = header("x-amz-target").unwrap_or_default();

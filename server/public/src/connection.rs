@@ -4,20 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use axum::response::Redirect;
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use platbook_server::{Limits, Peer};
+use platbook_server::{Limits, Peer, TimedStream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 
 use crate::certificates::{ACME, POSTGRESQL};
@@ -87,12 +85,9 @@ impl Port {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         // hyper limits only the time for headers. This also ends a connection whose client stalls
-        // before them, within a body, or while it should read.
-        let traffic = Arc::new(Notify::new());
-        let notify = |traffic: Arc<Notify>| move |_: &[u8]| traffic.notify_one();
-        let stream = InspectReader::new(stream, notify(traffic.clone()));
-        let stream = InspectWriter::new(stream, notify(traffic.clone()));
-        let idle = self.limits.idle_timeout.unwrap_or(self.limits.header_timeout);
+        // before them, or while it should read. A browser's download may pause like an idle client.
+        let limits = Limits { write_timeout: self.limits.idle_timeout, ..self.limits.clone() };
+        let stream = TimedStream::new(stream, &limits);
         let builder = builder(&self.limits);
         let service = TowerToHyperService::new(routes);
         let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
@@ -100,9 +95,6 @@ impl Port {
         loop {
             tokio::select! {
                 ended = serving.as_mut() => return ended.map_err(|error| anyhow!(error)),
-                active = timeout(idle, traffic.notified()) => if active.is_err() {
-                    bail!("the client is idle");
-                },
                 () = self.stop.cancelled(), if !is_stopping => {
                     is_stopping = true;
                     serving.as_mut().graceful_shutdown();
@@ -167,7 +159,21 @@ mod tests {
             let (mut client, server) = tokio::io::duplex(1_000);
             client.write_all(sent.as_bytes()).await.unwrap();
             let serving = timeout(Duration::from_secs(100), port.http(server, port.routes.clone()));
-            assert!(serving.await.expect(sent).is_err(), "{sent}");
+            assert!(serving.await.is_ok(), "still connected after {sent:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_trickles_its_first_bytes_is_disconnected() {
+        let port = port();
+        let (mut client, server) = tokio::io::duplex(1_000);
+        let mut serving = std::pin::pin!(port.http(server, port.routes.clone()));
+        for byte in b"PRI" {
+            client.write_all(&[*byte]).await.unwrap();
+            if timeout(Duration::from_secs(8), serving.as_mut()).await.is_ok() {
+                return;
+            }
+        }
+        panic!("the client is still connected");
     }
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
+use axum::response::Response;
 use http::Method;
 use platbook_api::ApiError;
 use platbook_protocol::problem::Code;
-use platbook_server::{Capacity, DrainedBody, Limits, RequiredAccess};
+use platbook_server::{Capacity, DrainedBody, Limits, RequestBody, RequiredAccess};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -50,7 +52,7 @@ impl PublicPort {
         let PublicPort { listener, origin, source, certificates, sql_server } = self;
         let routes = routes.layer(from_fn(move |request: Request, next: Next| async move {
             if needs(request.method(), request.uri().path()) == RequiredAccess::Nothing {
-                return Ok(next.run(request).await);
+                return Ok(with_body_deadline(request, next).await);
             }
             drop(DrainedBody::of(request));
             Err(ApiError::new(Code::Unauthorized, "this path is not served on the public port"))
@@ -66,6 +68,12 @@ impl PublicPort {
         let port = Port { origin, tls, routes, sql_server, limits, stop: stop.clone() };
         tokio::join!(accept(listener, Arc::new(port)), stop.run_until_cancelled(renew));
     }
+}
+
+async fn with_body_deadline(request: Request, next: Next) -> Response {
+    let (request, deadline) = RequestBody::of(request);
+    let response = next.run(request.map(Body::new)).await;
+    deadline.refusal(response.status()).map_or(response, |late| late.map(Body::new))
 }
 
 async fn accept(listener: TcpListener, port: Arc<Port>) {

@@ -2,3 +2,4 @@
 
 mod encrypted;
 mod serving;
+mod slow_bodies;

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::Request;
-use hyper::body::Incoming;
 use platbook_server::metrics::{Gauge, Page};
-use platbook_server::{FullResponse, Limits, Peer, Security, Server, Status, WithStatus, text};
+use platbook_server::{
+    FullResponse, Limits, Peer, RequestBody, Security, Server, Status, WithStatus, text,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
@@ -27,7 +28,7 @@ struct Slow {
 }
 
 impl Slow {
-    async fn respond(self, request: Request<Incoming>) -> Result<FullResponse, Infallible> {
+    async fn respond(self, request: Request<RequestBody>) -> Result<FullResponse, Infallible> {
         let peer = request.extensions().get::<Peer>().expect("every request has its peer");
         self.arrived.send(peer.clone()).await.expect("the test waits for it");
         self.go.notified().await;

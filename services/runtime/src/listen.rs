@@ -87,7 +87,8 @@ pub struct Listener {
     pub server: Server,
     /// The scheme and the bound address.
     pub url: String,
-    security: Security,
+    /// The certificates and access rules of the server.
+    pub security: Security,
 }
 
 impl Listener {
@@ -188,7 +189,7 @@ impl<D: ListenDefaults> ProbeArgs<D> {
         };
         info!(address = %server.address(), "serving probes and metrics");
         let probes = Probes { monitor: monitor.clone(), service, security };
-        let not_found = tower::service_fn(|_: http::Request<hyper::body::Incoming>| {
+        let not_found = tower::service_fn(|_: http::Request<platbook_server::RequestBody>| {
             let message = "not found; this port serves /healthz, /readyz and /metrics\n";
             std::future::ready(Ok::<_, Infallible>(text(404, message)))
         });
