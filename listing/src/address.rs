@@ -69,6 +69,12 @@ fn starts_with_digit(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_digit())
 }
 
+/// Returns the first run of digits in `text`, without leading zeros.
+fn digits(text: &str) -> Option<&str> {
+    let mut runs = text.split(|letter: char| !letter.is_ascii_digit());
+    runs.find(|run| !run.is_empty()).map(|run| run.trim_start_matches('0'))
+}
+
 fn bare_unit<'w>(words: impl Iterator<Item = &'w str>) -> Option<String> {
     let words = words.skip_while(|word| is_any(word, DESIGNATORS));
     join(words.map(|word| word.trim_start_matches('#')), " ")
@@ -82,19 +88,19 @@ impl Address {
         join([&self.number, &self.street, &unit].into_iter().flatten(), " ")
     }
 
-    /// Returns whether `text` has the house number within three words of a word of the street.
+    /// Returns whether `text` may reveal the address. A street has many spellings, such as `5th`
+    /// and `Fifth`, so the house number alone is enough. Without a number, the street counts.
     pub(crate) fn is_quoted_in(&self, text: &str) -> bool {
-        let Some((number, street)) = self.number.as_ref().zip(self.street.as_ref()) else {
-            return false;
+        let words = || text.split(|letter: char| !letter.is_alphanumeric());
+        let Some(number) = self.number.as_deref().and_then(digits) else {
+            let parts = self.street.iter().flat_map(|street| street.split(' ')).take(8);
+            // The longest word is the name rather than a direction or a suffix.
+            let name = parts.max_by_key(|part| part.len());
+            return name.is_some_and(|name| words().any(|word| same(word, name)));
         };
-        let is_street = |word: &&str| street.split(' ').take(8).any(|part| same(part, word));
-        let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
-        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-        let mut numbers = words.iter().enumerate().filter(|(_, word)| same(word, number));
-        numbers.any(|(at, _)| {
-            let after = words[at + 1..].iter().take(3);
-            after.chain(words[..at].iter().rev().take(3)).any(is_street)
-        })
+        // `77B` and `77-79` are quoted as `77`, and the other way round.
+        words().any(|word| starts_with_digit(word) && digits(word) == Some(number))
+            || self.number.as_ref().is_some_and(|whole| words().any(|word| same(word, whole)))
     }
 
     /// Takes the number and street from a line, and any other part that is still missing.

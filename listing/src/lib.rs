@@ -51,5 +51,6 @@ pub use platbook_parser::model::{
     Access, Date, Field, Frequency, Kind, Mapping, MappingError, Market, PropertyType, Record,
     Status, json, names, value,
 };
+pub use platbook_parser::unavailable::PUBLIC_MARK;
 pub use price::{Price, PriceKind};
 pub use visibility::{HiddenReason, Visibility};

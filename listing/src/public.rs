@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 use crate::feature::is_denial;
-use crate::{Access, Address, Feature, Field, Frequency, Kind, Listing, Visibility};
+use crate::{Access, Address, Feature, Field, Frequency, Kind, Listing, PUBLIC_MARK, Visibility};
 
 /// Text fields that are public but would only add false matches to a search.
 const NOT_SEARCHABLE: [Field; 1] = [Field::ListOfficeName];
@@ -52,6 +52,15 @@ impl Listing<'_> {
         let fields = public_fields().map(|field| (field.name(), listing.project(field, &address)));
         let fields = fields.chain(derived);
         Some(fields.filter_map(|(name, value)| Some((name.to_string(), value?))).collect())
+    }
+
+    /// Returns the JSON that stands for the body of the listing `id` in the public view, or `None`
+    /// if it is hidden. It has [`PUBLIC_MARK`], so the store refuses to have it written back.
+    pub fn public_body(&self, id: &str) -> Option<String> {
+        let mut fields = self.public_json()?;
+        fields.insert("ListingKey".to_string(), id.into());
+        fields.insert(PUBLIC_MARK.to_string(), "public".into());
+        Some(Value::Object(fields).to_string())
     }
 
     /// Returns the public value of a field, which may be derived from other fields.

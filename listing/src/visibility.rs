@@ -165,6 +165,13 @@ impl<'a> Listing<'a> {
         self.visibility
     }
 
+    /// Applies the seller's present choice to this version, if it is the stricter one.
+    pub fn restrict_to(&mut self, present: Visibility) {
+        if self.is_public() && present != Visibility::Public {
+            self.visibility = present;
+        }
+    }
+
     /// Returns whether the listing may be shown, with or without its address.
     pub fn is_public(&self) -> bool {
         !matches!(self.visibility, Visibility::Hidden(_))
@@ -176,7 +183,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns `None` if the listing is hidden. If its address is withheld, removes the street
-    /// address, the coordinates, the parcel number and any text that quotes the address.
+    /// address, the coordinates, the parcel number and any text that has the house number.
     pub fn into_public(mut self) -> Option<Listing<'a>> {
         if self.visibility == Visibility::AddressWithheld {
             let address = self.address();
@@ -186,8 +193,7 @@ impl<'a> Listing<'a> {
                 }
             }
             // Photos are often named after the address.
-            let is_revealing =
-                |url: &String| address.is_quoted_in(&url.replace("%20", " ").replace('-', " "));
+            let is_revealing = |url: &String| address.is_quoted_in(&url.replace("%20", " "));
             if self.photos().iter().any(is_revealing) {
                 self.record.remove(Field::PrimaryPhoto);
                 self.record.remove(Field::Media);

@@ -4,8 +4,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use http::{Method, Request};
-use hyper::body::Incoming;
-use platbook_server::{Http2Limits, Limits, Peer, RequiredAccess, Security, Server, WithStatus};
+use platbook_server::{
+    Http2Limits, Limits, Peer, RequestBody, RequiredAccess, Security, Server, WithStatus,
+};
 use platbook_tls::Role;
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +69,9 @@ pub(crate) async fn serve(server: Server, service: Service, stop: CancellationTo
     let server = server.on_malformed(move |from, error| port.on_garbage(from, error));
     let port = service.clone();
     let server = server.on_refused(move |from, reason| port.on_refused(from, reason));
-    let response = move |request: Request<Incoming>| {
+    let response = move |request: Request<RequestBody>| {
+        // Links and relays may be idle indefinitely. Calls and snapshots have their own timeouts.
+        let request = request.map(RequestBody::without_deadline);
         let service = service.clone();
         let peer = request.extensions().get::<Peer>();
         let from = peer.expect("the server attaches the peer to every request").address.ip();

@@ -23,7 +23,7 @@ pub fn query(input: &[u8]) {
         headers.insert(header::ACCEPT, accept.clone());
         headers.insert(header::ACCEPT_ENCODING, accept);
     }
-    if let Ok(query) = ZipQuery::parse(&uri, &headers) {
+    if let Ok(query) = ZipQuery::parse(&uri, &headers, platbook_server::View::Public) {
         assert!(!query.spelling().is_empty(), "the cache key is not empty");
     }
     if let Ok(pairs) = params::query(&uri) {

@@ -10,6 +10,8 @@ use x509_cert::ext::pkix::name::GeneralName;
 
 /// The prefix of a SPIFFE ID.
 const SPIFFE: &str = "spiffe://";
+/// The prefix of each permission in a scope.
+pub const SCOPE_PREFIX: &str = "platbook:";
 
 /// A parsed certificate. Parsing does not verify its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +24,9 @@ pub struct Certificate {
     pub public_key: Vec<u8>,
     /// The SPIFFE IDs. A process certificate has exactly one.
     pub ids: Vec<String>,
+    /// The permissions that it was issued with, such as `platbook:read platbook:follow`. They are
+    /// the subject's organizational unit.
+    pub scope: Option<String>,
     /// The DNS names and IP addresses for which it is valid.
     pub hosts: Vec<String>,
     /// The start of the validity period, in seconds since the Unix epoch.
@@ -54,6 +59,9 @@ impl Certificate {
                 _ => {}
             }
         }
+        // Another CA may put anything in this attribute, in any encoding.
+        let unit = read.subject().organization_unit().ok().flatten();
+        let scope = unit.map(String::from).filter(|unit| unit.starts_with(SCOPE_PREFIX));
         let hash = ring::digest::digest(&ring::digest::SHA256, &der);
         let validity = read.validity();
         Ok(Certificate {
@@ -62,6 +70,7 @@ impl Certificate {
             begins: validity.not_before.to_unix_duration().as_secs(),
             ends: validity.not_after.to_unix_duration().as_secs(),
             ids,
+            scope,
             hosts,
             der,
         })

@@ -25,7 +25,7 @@ mod source;
 mod stream;
 mod verify;
 
-pub use certificate::Certificate;
+pub use certificate::{Certificate, SCOPE_PREFIX};
 pub use dial::{Dialer, connect_by_name, system_client_config};
 pub use error::TlsError;
 pub use identity::Identity;

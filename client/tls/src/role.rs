@@ -74,6 +74,8 @@ pub struct PeerCertificate {
     pub id: Arc<str>,
     /// The role in that id.
     pub role: Option<Role>,
+    /// See [`Certificate::scope`].
+    pub scope: Option<String>,
     /// The expiry time, in seconds since the Unix epoch.
     pub ends: u64,
 }
@@ -81,9 +83,10 @@ pub struct PeerCertificate {
 impl PeerCertificate {
     /// Extracts the identity from a verified certificate. Returns `None` if it is malformed.
     pub(crate) fn read(checked: &CertificateDer<'_>) -> Option<PeerCertificate> {
-        let Certificate { ids, ends, .. } = Certificate::read(checked.clone().into_owned()).ok()?;
+        let Certificate { ids, scope, ends, .. } =
+            Certificate::read(checked.clone().into_owned()).ok()?;
         let id: Arc<str> = ids.into_iter().next().unwrap_or_default().into();
-        Some(PeerCertificate { role: Role::of_id(&id), id, ends })
+        Some(PeerCertificate { role: Role::of_id(&id), id, scope, ends })
     }
 }
 

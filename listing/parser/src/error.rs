@@ -106,6 +106,12 @@ pub enum ListingError {
         /// JSON pointer of the field.
         field: String,
     },
+    /// The listing is marked as a public view.
+    #[error(
+        "this is the public view of a listing, and storing it would erase its private fields and \
+         display flags; read the listing with the `private` grant or `view=full` instead"
+    )]
+    PublicView,
     /// The message has no sequence number, which `sequenced` ordering requires.
     #[error("message has no sequence, which sequenced ordering requires")]
     NoSequence,
@@ -133,7 +139,9 @@ impl ListingError {
             ListingError::NoListing | ListingError::Event { .. } | ListingError::KeyOnly => {
                 Code::NoListing
             }
-            ListingError::BadField { .. } | ListingError::Placeholder { .. } => Code::BadField,
+            ListingError::BadField { .. }
+            | ListingError::Placeholder { .. }
+            | ListingError::PublicView => Code::BadField,
             ListingError::UnknownOp { .. } | ListingError::UnknownMarker { .. } => Code::UnknownOp,
             ListingError::NoSequence => Code::NoSequence,
             ListingError::Frame(e) => match e {

@@ -1,11 +1,15 @@
-//! Recognizes the placeholder that Debezium sends for a large value that an update has not changed.
+//! Recognizes listings from which values were left out: a public view, and an update with the
+//! placeholder that Debezium sends for a large value that has not changed.
 //!
-//! Stored as a listing, such an update would replace the value with the placeholder.
+//! Storing such a listing would erase those values.
 
 use super::ListingError;
 use super::extract::{Fields, shown};
 use super::model::display::Verdict;
 use super::model::{Field, Mapping, Record, Status, value};
+
+/// The member that marks the public view of a listing.
+pub const PUBLIC_MARK: &str = "@platbook.view";
 
 /// The placeholder as text and as bytes.
 const PLACEHOLDERS: [&str; 2] =
@@ -36,8 +40,14 @@ fn is_urgent(record: &Record<'_>) -> bool {
         || record.display_flags().iter().any(|flag| matches!(flag.verdict, Verdict::Denies(_)))
 }
 
-/// Rejects a listing that has the placeholder, unless it is an opt-out or ends its offer.
+/// Rejects a public view, and a listing that has the placeholder unless it is an opt-out or ends
+/// its offer.
 pub(super) fn check(fields: &Fields<'_, '_>, mapping: &Mapping) -> Result<(), ListingError> {
+    // A table that mixes public views with whole listings gives the latter an empty mark.
+    let is_marked = |raw: &str| !matches!(raw, "null" | "\"\"");
+    if fields.members().iter().any(|(name, raw)| name == PUBLIC_MARK && is_marked(raw)) {
+        return Err(ListingError::PublicView);
+    }
     match fields.members().iter().find(|(_, raw)| is_unavailable(raw)) {
         Some((name, _)) if !is_urgent(&fields.record(mapping)) => {
             Err(ListingError::Placeholder { field: format!("/{}", shown(name)) })

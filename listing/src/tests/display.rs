@@ -245,7 +245,8 @@ fn neither_photos_nor_remarks_reveal_a_withheld_address() {
         let public = crate::read(body.as_bytes()).into_public().unwrap();
         (public.photos().len(), public.text(crate::Field::PublicRemarks).is_some())
     };
-    assert_eq!(shown("4417.jpg", "A home of 4417 square feet"), (1, true));
+    assert_eq!(shown("44170.jpg", "A home of 1417 square feet near Quill Park"), (1, true));
+    assert_eq!(shown("4417.jpg", "Look for 4417"), (0, false));
     assert_eq!(shown("4417-Quill-Dr-1.jpg", "On Quill Dr, number 4417"), (0, false));
     assert_eq!(shown("4417%20Quill.jpg", "At 4417 Quill"), (0, false));
 }

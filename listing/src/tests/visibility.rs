@@ -81,6 +81,49 @@ fn private_values_appear_in_no_projection() {
 }
 
 #[test]
+fn the_house_number_alone_withholds_the_remarks() {
+    for (address, remarks, is_shown) in [
+        ("77 5th Ave", "Welcome to 77 Fifth Avenue", false),
+        ("77 O'Connor St", "At OConnor, look for no. 77.", false),
+        ("77B Elm St", "#77 is the blue one", false),
+        ("77 Elm St", "77-79 Elm", false),
+        ("Heronwood Rd", "Build on Heronwood", false),
+        ("77 Elm St", "Built in 1977, with 770 sq ft of decks", true),
+    ] {
+        let listing = listing(&format!(
+            r#""InternetAddressDisplayYN":false,"Address":"{address}","PublicRemarks":"{remarks}""#
+        ));
+        let shown = listing.public_json().unwrap();
+        assert_eq!(shown.contains_key("PublicRemarks"), is_shown, "{remarks}");
+    }
+}
+
+#[test]
+fn the_present_choice_restricts_an_older_version_but_never_publishes_one() {
+    let opted_out = Visibility::Hidden(HiddenReason::OptOut);
+    let mut old = listing(r#""Address":"77 Secret Lane","City":"Kent""#);
+    old.restrict_to(Visibility::AddressWithheld);
+    old.restrict_to(Visibility::Public);
+    let body = old.public_body("A").unwrap();
+    assert!(body.contains("Kent") && !body.contains("Secret"), "{body}");
+    old.restrict_to(opted_out);
+    old.restrict_to(Visibility::AddressWithheld);
+    assert_eq!((old.visibility(), old.public_body("A")), (opted_out, None));
+}
+
+#[test]
+fn a_public_view_cannot_be_written_back() {
+    let body = listing(r#""PostalCode":"98103","ListPrice":5"#).public_body("A").unwrap();
+    let (parser, id) = (crate::parser(), "A".parse().unwrap());
+    let refused = Some(platbook_parser::ListingError::PublicView);
+    assert_eq!(parser.listing(body.as_bytes(), &id).err(), refused);
+    assert_eq!(parser.message(body.as_bytes()).err(), refused);
+    let enveloped = format!(r#"{{"op":"upsert","listing":{body}}}"#);
+    assert_eq!(parser.message(enveloped.as_bytes()).err(), refused);
+    assert!(parser.message(body.replace(r#""public""#, "null").as_bytes()).is_ok());
+}
+
+#[test]
 fn only_public_photos_are_returned_in_order() {
     let media = json!([
         {"Order": "10", "MediaURL": "https://b", "Permission": ["IDX", "VOW"]},

@@ -28,7 +28,7 @@ impl<S: Sync> FromRequestParts<S> for GroupCaller {
         let rank = match caller {
             None => Rank::Unrestricted,
             Some(caller) if caller.has(Permission::Operate) => Rank::Operator,
-            Some(caller) if caller.is_back_end() => Rank::Writer,
+            Some(caller) if caller.has(Permission::Write) && !caller.is_limited() => Rank::Writer,
             Some(_) => Rank::Consumer,
         };
         // Another token of the owner's subject does not control the group without `follow`.

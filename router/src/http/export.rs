@@ -14,7 +14,9 @@ use platbook_protocol::rpc::Consistency;
 use platbook_protocol::token::{Position, Token};
 use platbook_server::panics::contained;
 
+use super::reader::Reader;
 use super::rendering::Rendering;
+use super::visible::VisibleScan;
 use crate::app::App;
 use crate::nodes::cluster_view::expected_slots;
 use crate::nodes::split::by_slot;
@@ -33,6 +35,7 @@ const RETRY_AFTER_MS: u32 = 1_000;
 /// aborted so that the client sees an error.
 pub(crate) async fn get(
     State(app): State<Arc<App>>,
+    reader: Reader,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -72,6 +75,7 @@ pub(crate) async fn get(
     let (pump, body) = stream(Duration::from_millis(app.limits.stalled_reader_ms));
     tokio::spawn(contained(async move {
         let _permit = permit;
+        let scan = VisibleScan::new(app.clone(), reader.view(), scan);
         let pumped = rendering.pump(scan, pump, |_| {}).await;
         if let Err(error) = pumped {
             app.metrics.streams_cut.add(1);

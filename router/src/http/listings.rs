@@ -11,10 +11,12 @@ use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use platbook_protocol::ListingId;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
+use platbook_server::View;
 use platbook_server::panics::contained;
 
 use super::reader::Reader;
 use super::rendering::{self, PumpError};
+use super::visible::visible;
 use super::writes::etag;
 use crate::app::App;
 use crate::params::{self, Deadline, Segment};
@@ -36,12 +38,12 @@ struct IdQuery {
 }
 
 impl IdQuery {
-    fn parse(uri: &Uri, also: Option<&str>) -> Result<IdQuery, ApiError> {
+    fn parse(uri: &Uri, also: Option<&str>, view: View) -> Result<IdQuery, ApiError> {
         let mut query = IdQuery { consistency: Consistency::Linearizable, fields: None };
         for (name, value) in params::query(uri)? {
             match name.as_str() {
                 "consistency" => query.consistency = params::consistency(Some(&value))?,
-                "fields" => query.fields = Some(Fields::parse(&value)),
+                "fields" => query.fields = Some(Fields::parse(&value).in_view(view)),
                 other if Some(other) == also => {}
                 other => {
                     let detail = format!("unknown parameter `{other}`");
@@ -88,6 +90,22 @@ impl IdQuery {
     }
 }
 
+/// Returns as much of a listing as the reader may see. A hidden one looks like a missing one.
+async fn shown(
+    app: &Arc<App>,
+    reader: &Reader,
+    id: &ListingId,
+    found: Option<Found>,
+) -> Result<Option<Found>, ApiError> {
+    let Some(Found { zip, revision, frame }) = found.filter(|one| reader.may_read(&one.zip)) else {
+        return Ok(None);
+    };
+    let row =
+        ScannedRow { id: id.to_string().into(), frame: frame.into(), ..ScannedRow::default() };
+    let row = visible(app, reader.view(), vec![row]).await?.pop();
+    Ok(row.map(|row| Found { zip, revision, frame: row.frame.into() }))
+}
+
 /// `GET /v1/listings/{id}`.
 pub(crate) async fn get(
     State(app): State<Arc<App>>,
@@ -98,11 +116,11 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let deadline = params::deadline(&headers, &app.limits)?;
     let id = params::listing_id(&id)?;
-    let query = IdQuery::parse(&uri, None)?;
+    let query = IdQuery::parse(&uri, None, reader.view())?;
     app.shard_map(deadline).await?;
     let request = app.next_request_number();
     let found = read(app.shards.clone(), request, query.consistency, id.clone(), deadline).await?;
-    let found = found.filter(|found| reader.may_read(&found.zip));
+    let found = shown(&app, &reader, &id, found).await?;
     let Some(Found { zip, revision, frame }) = found else {
         return Err(ApiError::new(Code::ListingNotFound, format!("no listing has the id `{id}`")));
     };
@@ -130,7 +148,7 @@ pub(crate) async fn compare(
     uri: Uri,
     Deadline(deadline): Deadline,
 ) -> Result<Response, ApiError> {
-    let query = IdQuery::parse(&uri, Some("ids"))?;
+    let query = IdQuery::parse(&uri, Some("ids"), reader.view())?;
     let Some(raw) = params::raw_list(&uri, "ids").filter(|raw| !raw.is_empty()) else {
         return Err(ApiError::new(
             Code::BadQuery,
@@ -151,8 +169,8 @@ pub(crate) async fn compare(
         .iter()
         .map(|id| read(app.shards.clone(), request, query.consistency, id.clone(), deadline));
     let mut found = try_join_all(reads).await?;
-    for one in &mut found {
-        *one = one.take().filter(|found| reader.may_read(&found.zip));
+    for (id, one) in ids.iter().zip(&mut found) {
+        *one = shown(&app, &reader, id, one.take()).await?;
     }
     let (pump, body) = stream(Duration::from_millis(app.limits.stalled_reader_ms));
     tokio::spawn(contained(async move {

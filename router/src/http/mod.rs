@@ -12,7 +12,8 @@
 //!   [`explain`], [`placement`], [`repairs`] and [`agreement`].
 //! - Disaster recovery: [`backup`], [`restore`], [`restore_batch`] and [`rewind`].
 //! - Introspection: [`process`] (health, metrics and version) and [`openapi`].
-//! - Authorization: [`permissions`] per route, and ZIP restrictions in [`reader`].
+//! - Authorization: [`permissions`] per route, ZIP restrictions in [`reader`], and the public view
+//!   in [`visible`].
 
 mod agreement;
 mod backup;
@@ -51,6 +52,7 @@ mod restore_source;
 mod rewind;
 mod segmented;
 mod vetting;
+mod visible;
 pub(crate) mod writes;
 pub(crate) mod zips;
 
@@ -127,6 +129,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .merge(changes)
         .route_layer(from_fn_with_state(app.clone(), restore::gate))
         .route_layer(from_fn(reader::limit))
+        .route_layer(from_fn(reader::narrow))
         .merge(process)
         .fallback(|| async { ApiError::new(Code::NotFound, "no such path") })
         .method_not_allowed_fallback(|| async {

@@ -22,7 +22,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         (["v1", "zips", _, "listings"] | ["v1", "listings"] | ["v1", "listings", _], _)
             if is_read =>
         {
-            Permission::Read
+            Permission::Browse
         }
         (["v1", "listings" | "ingest"], &Method::POST)
         | (["v1", "listings", _], &Method::PUT | &Method::DELETE)
@@ -53,11 +53,11 @@ mod tests {
 
     #[test]
     fn every_route_requires_its_documented_permission() {
-        use Permission::{Follow, Operate, Read, Write};
+        use Permission::{Browse, Follow, Operate, Write};
         let rows: [(&str, &str, Permission); 34] = [
-            ("GET", "/v1/zips/98103/listings", Read),
-            ("HEAD", "/v1/listings/7", Read),
-            ("GET", "/v1/listings", Read),
+            ("GET", "/v1/zips/98103/listings", Browse),
+            ("HEAD", "/v1/listings/7", Browse),
+            ("GET", "/v1/listings", Browse),
             ("POST", "/v1/listings", Write),
             ("POST", "/v1/ingest", Write),
             ("PUT", "/v1/listings/7", Write),
@@ -88,7 +88,7 @@ mod tests {
             ("GET", "/v1/cluster/plan", Follow),
             ("GET", "/v2/anything", Operate),
             ("GET", "//v1/listings", Operate),
-            ("GET", "/v1/listings/", Read),
+            ("GET", "/v1/listings/", Browse),
         ];
         for (method, path, wanted) in rows {
             let method = method.parse().expect("a method");

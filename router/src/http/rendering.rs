@@ -12,12 +12,12 @@ use platbook_protocol::problem::Code;
 use platbook_server::panics::contained;
 use tokio::time::Instant;
 
+use super::visible::VisibleScan;
 use crate::app::App;
 use crate::problem::ApiError;
 use crate::read::encoding::{Encoder, Encoding};
 use crate::read::fields::Fields;
 use crate::read::frames::{FrameWriter, dictionaries_of};
-use crate::read::open::OpenScan;
 use crate::read::projections::Projections;
 use crate::read::render::{Format, RenderError, Renderer, raw_bytes};
 use crate::read::scan::{ScanError, ScannedRow};
@@ -132,7 +132,7 @@ impl Rendering {
     /// Streams all rows of `scan` and ends the response, passing each chunk to `observer` first.
     pub(super) async fn pump(
         mut self,
-        mut scan: OpenScan,
+        mut scan: VisibleScan,
         pump: Pump,
         mut observer: impl FnMut(&Bytes),
     ) -> Result<(), PumpError> {
@@ -157,7 +157,7 @@ impl Rendering {
     }
 
     /// Returns the rendered chunks in order. Rendering runs concurrently with the scan.
-    fn texts(&self, scan: OpenScan) -> impl Stream<Item = Result<Vec<u8>, PumpError>> + use<> {
+    fn texts(&self, scan: VisibleScan) -> impl Stream<Item = Result<Vec<u8>, PumpError>> + use<> {
         let (app, renderer) = (self.app.clone(), self.renderer.clone());
         let pieces = stream::try_unfold((scan, true), |(mut scan, is_beginning)| async move {
             let rows = scan.next().await?;

@@ -12,6 +12,7 @@ use platbook_server::panics::contained;
 use super::rendering::{
     PIECES_MAX, PumpError, add_dictionaries, exact, internal, unrenderable, with_dictionaries,
 };
+use super::visible::visible;
 use crate::app::App;
 use crate::problem::ApiError;
 use crate::read::encoding::Encoding;
@@ -136,7 +137,11 @@ impl Segmented {
 
     async fn render(&self, rows: Vec<ScannedRow>) -> Result<Segment, ApiError> {
         let Segmented { app, query, .. } = self;
+        let rows = visible(app, query.view, rows).await?;
         let segment = Segment { rows: rows.len(), ..Segment::default() };
+        if rows.is_empty() {
+            return Ok(segment);
+        }
         if query.is_binary {
             let mut records = Vec::new();
             frames::push_rows(&mut records, self.shard, self.zip, &rows);
@@ -229,6 +234,10 @@ impl Joiner<'_> {
 
     /// Returns the bytes to send for the next segment.
     async fn next(&mut self, segment: &Segment) -> Result<Bytes, ApiError> {
+        // If all of its listings are hidden, a segment must not add a separator.
+        if segment.rows == 0 {
+            return Ok(Bytes::new());
+        }
         let is_first = std::mem::take(&mut self.is_first);
         if let Some(frames) = &mut self.frames {
             add_dictionaries(&self.response.app, frames, &segment.dictionaries).await?;

@@ -25,6 +25,7 @@ use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{ReadZipState, Scan, ZipState};
 use platbook_protocol::token::{Position, Token};
 use platbook_protocol::{ShardId, Slot, Zip, codec};
+use platbook_server::View;
 use platbook_server::panics::contained;
 use tokio::time::Instant;
 
@@ -33,6 +34,7 @@ use super::reader::Reader;
 use super::rendering::{PumpError, Rendering};
 use super::response_length::NoBody;
 use super::segmented::Segmented;
+use super::visible::VisibleScan;
 use crate::app::App;
 use crate::error::Failure;
 use crate::nodes::split::SPLIT_PAUSE;
@@ -72,7 +74,8 @@ pub(crate) async fn get(
     let deadline = params::deadline(&headers, &app.limits)?;
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
-    let query = ZipQuery::parse(&uri, &headers)?;
+    let query = ZipQuery::parse(&uri, &headers, reader.view())?;
+    reader.choose(query.wants_full)?;
     let if_none_match = params::list(&headers, &header::IF_NONE_MATCH)?;
     let map = app.shard_map(deadline).await?;
     let read = ZipRead::new(app, map, zip, query, deadline)?;
@@ -167,6 +170,14 @@ impl ZipRead {
         Key { zip: self.zip, query: self.spelling.clone(), encoding: self.query.encoding }
     }
 
+    fn is_public(&self) -> bool {
+        self.query.view == View::Public
+    }
+
+    fn visible(&self, scan: OpenScan) -> VisibleScan {
+        VisibleScan::new(self.app.clone(), self.query.view, scan)
+    }
+
     fn is_segmented(&self) -> bool {
         !self.query.is_page() && self.query.encoding != Encoding::Zstd
     }
@@ -189,7 +200,8 @@ impl ZipRead {
 
     fn projections(&self) -> Option<Projections> {
         let bytes_max = self.app.limits.cache_entry_bytes_max / PROJECTIONS_SHARE;
-        let fields = self.query.fields.as_ref()?;
+        // Projections are shared by all queries, and are those of the stored listings.
+        let fields = self.query.fields.as_ref().filter(|_| !self.is_public())?;
         Some(Projections::new(self.app.cache.clone(), self.zip, fields, bytes_max))
     }
 
@@ -249,7 +261,8 @@ impl ZipRead {
     async fn scan(&mut self) -> Result<(OpenScan, Previous), ApiError> {
         loop {
             let mut previous = self.previous();
-            let with_frames = !self.query.is_summary;
+            // Only the body says whether a listing is hidden.
+            let with_frames = !self.query.is_summary || self.is_public();
             let request = Rescan { scan: self.wanted(), with_frames, known: previous.offer() };
             match open(self.app.shards.leaders(), &request, self.deadline).await {
                 Err(split @ Failure::Split { .. }) => self.follow(split).await?,
@@ -265,7 +278,8 @@ impl ZipRead {
             consistency: self.query.consistency,
             zip: self.zip,
             after: self.query.after.clone(),
-            limit: self.query.limit,
+            // The node would count hidden listings, and could end the page at one.
+            limit: self.query.limit.filter(|_| !self.is_public()),
             filter: self.query.filter.clone(),
         }
     }
@@ -285,7 +299,10 @@ impl ZipRead {
             }
         };
         set("etag", etag::of_zip(self.version(state), &self.spelling));
-        set("platbook-count", state.count.to_string());
+        // The count includes hidden listings.
+        if !self.is_public() {
+            set("platbook-count", state.count.to_string());
+        }
         let token = Token {
             cluster: self.map.cluster,
             incarnation: self.map.incarnation,
@@ -330,7 +347,9 @@ impl ZipRead {
     }
 
     /// Buffers a page, which ends early if it would grow too large.
-    async fn page(self, mut scan: OpenScan, state: &ZipState) -> Result<Response, ApiError> {
+    async fn page(self, scan: OpenScan, state: &ZipState) -> Result<Response, ApiError> {
+        let mut scan = self.visible(scan);
+        let mut left = self.query.limit.map_or(usize::MAX, |limit| limit as usize);
         let mut rendering = self.rendering()?;
         let mut chunks = Vec::new();
         let mut bytes = 0;
@@ -340,21 +359,27 @@ impl ZipRead {
                 ApiError::new(Code::ShardUnavailable, error.to_string())
             };
             let next = tokio::time::timeout_at(self.deadline, scan.next()).await;
-            let Some(rows) =
+            let Some(mut rows) =
                 next.map_err(|_| cut(&"the deadline passed"))?.map_err(|error| cut(&error))?
             else {
                 break true;
             };
+            let is_cut = rows.len() > left;
+            rows.truncate(left);
+            if rows.is_empty() {
+                break !is_cut;
+            }
+            left -= rows.len();
             last = rows.last().map(|row| row.id.clone()).or(last);
             let chunk = rendering.rows(rows).await?;
             bytes += chunk.len();
             chunks.push(chunk);
-            if bytes >= PAGE_BYTES_MAX {
+            if is_cut || bytes >= PAGE_BYTES_MAX {
                 break false;
             }
         };
         chunks.push(rendering.finish().await?);
-        let has_more = !is_whole || scan.is_limited();
+        let has_more = !is_whole || scan.scan.is_limited();
         let next = last.filter(|_| has_more).map(|id| cursor::encode(&id));
         let kept = Arc::new(CachedResponse { version: self.version(state), chunks, next });
         let response = self.cached(state, kept.clone());
@@ -392,7 +417,7 @@ impl ZipRead {
             !is_whole || scan.state.bytes <= self.app.limits.cache_entry_bytes_max as u64;
         let mut writer = is_small.then(|| self.app.cache.writer(self.key())).flatten();
         let observer = |chunk: &Bytes| writer = writer.take().and_then(|one| one.add(chunk));
-        self.rendering()?.pump(scan, pump, observer).await?;
+        self.rendering()?.pump(self.visible(scan), pump, observer).await?;
         if let Some(writer) = writer {
             writer.commit(version);
         }

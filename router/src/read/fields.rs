@@ -1,6 +1,8 @@
 //! Projects a listing to selected top-level fields without building a JSON tree.
 
+use platbook_listing::PUBLIC_MARK;
 use platbook_parser::outline::for_each_field;
+use platbook_server::View;
 
 /// Field names in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -16,6 +18,12 @@ impl Fields {
             }
         }
         Fields(names)
+    }
+
+    /// Keeps the mark of a public view, so that no selection of its fields can be written back.
+    pub(crate) fn in_view(mut self, view: View) -> Fields {
+        self.0.extend((view == View::Public).then(|| PUBLIC_MARK.into()));
+        self
     }
 
     /// Appends the selected fields of `listing` in their original order, including each repetition

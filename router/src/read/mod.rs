@@ -30,6 +30,5 @@ pub(crate) mod scan_limiter;
 pub(crate) mod segments;
 pub(crate) mod splitter;
 pub(crate) mod stream;
-pub(crate) mod subject;
 pub(crate) mod summary;
 pub(crate) mod whole;

@@ -6,6 +6,7 @@ use http::{HeaderMap, Uri, header};
 use platbook_protocol::problem::Code;
 use platbook_protocol::records;
 use platbook_protocol::rpc::{Consistency, Filter};
+use platbook_server::View;
 
 use super::cursor;
 use super::encoding::Encoding;
@@ -27,6 +28,10 @@ pub(crate) struct ZipQuery {
     pub(crate) may_gzip: bool,
     /// Whether summaries are returned in place of the listings.
     pub(crate) is_summary: bool,
+    /// How much of each listing is returned.
+    pub(crate) view: View,
+    /// Whether the request has `view=full`, which the public view cannot satisfy.
+    pub(crate) wants_full: bool,
     /// The filter that listings must match.
     pub(crate) filter: Filter,
     /// The fields to return.
@@ -41,7 +46,7 @@ pub(crate) struct ZipQuery {
 
 impl ZipQuery {
     /// Reads the query of `uri` and the headers that choose the format.
-    pub(crate) fn parse(uri: &Uri, headers: &HeaderMap) -> Result<ZipQuery, ApiError> {
+    pub(crate) fn parse(uri: &Uri, headers: &HeaderMap, view: View) -> Result<ZipQuery, ApiError> {
         let accept = params::list(headers, &header::ACCEPT)?;
         let accept = accept.as_deref();
         let accepted_codings = params::list(headers, &header::ACCEPT_ENCODING)?;
@@ -53,6 +58,8 @@ impl ZipQuery {
             encoding: Encoding::negotiate(accepted_codings.filter(|_| !is_binary)),
             may_gzip: Encoding::is_gzip_among_best(accepted_codings),
             is_summary: false,
+            view,
+            wants_full: false,
             filter: Filter::default(),
             fields: None,
             limit: None,
@@ -84,7 +91,8 @@ impl ZipQuery {
         let ZipQuery { format, filter, fields, limit, after, .. } = self;
         let suffix = if self.is_binary { " binary" } else { "" };
         let view = if self.is_summary { " summary" } else { "" };
-        format!("{:?}{suffix}{view}", (format, filter, fields, limit, after)).into()
+        let audience = if self.view == View::Public { " public" } else { "" };
+        format!("{:?}{suffix}{view}{audience}", (format, filter, fields, limit, after)).into()
     }
 
     /// Returns whether only a part of the ZIP's IDs is requested.
@@ -103,10 +111,11 @@ impl ZipQuery {
             "min_beds" => self.filter.min_beds = Some(number(name, &value)?),
             "status" => self.filter.status = Some(params::status(&value)?),
             "type" => self.filter.property_type = Some(value),
-            "fields" => self.fields = Some(Fields::parse(&value)),
+            "fields" => self.fields = Some(Fields::parse(&value).in_view(self.view)),
             "view" => {
                 self.is_summary = value == "summary";
-                if !self.is_summary && value != "full" {
+                self.wants_full = value == "full";
+                if !self.is_summary && !self.wants_full {
                     return Err(bad_query(format!("view: `{value}` is not `full` or `summary`")));
                 }
             }
@@ -186,7 +195,7 @@ mod tests {
 
     fn parse(query: &str) -> Result<ZipQuery, Code> {
         let uri: Uri = format!("/v1/zips/94110/listings{query}").parse().unwrap();
-        ZipQuery::parse(&uri, &HeaderMap::new()).map_err(|error| error.code())
+        ZipQuery::parse(&uri, &HeaderMap::new(), View::of_files()).map_err(|error| error.code())
     }
 
     #[test]

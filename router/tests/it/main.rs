@@ -15,4 +15,5 @@ mod node;
 mod reads;
 mod shapes;
 mod state;
+mod views;
 mod writes;

@@ -1,4 +1,5 @@
-//! Access checks that depend on the content of a request: ZIP limits and account ownership.
+//! Access checks that depend on the content of a request: ZIP limits, views and account
+//! ownership.
 
 use std::convert::Infallible;
 
@@ -6,23 +7,56 @@ use axum::extract::FromRequestParts;
 use http::request::Parts;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
-use platbook_server::Caller;
+use platbook_server::{Caller, FullAccess, View};
 
 use crate::problem::ApiError;
 
 /// Extracts the caller of a request. Without authentication, every check passes.
 #[derive(Clone, Debug)]
-pub struct Reader(Option<Caller>);
+pub struct Reader(Option<Caller>, View);
 
 impl<S: Sync> FromRequestParts<S> for Reader {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Reader, Infallible> {
-        Ok(Reader(parts.extensions.get().cloned()))
+        let view = View::of_request(&parts.extensions, &parts.headers);
+        Ok(Reader(parts.extensions.get().cloned(), view))
     }
 }
 
 impl Reader {
+    /// Returns the most that the request may see.
+    pub fn view(&self) -> View {
+        self.1
+    }
+
+    /// Checks that the request may see whole listings, as `what` requires.
+    ///
+    /// # Errors
+    ///
+    /// Returns `forbidden` for a request that is limited to the public view.
+    pub fn full_access(&self, what: &str) -> Result<FullAccess, ApiError> {
+        match self.1 {
+            View::Full(access) => Ok(access),
+            View::Public => {
+                let detail = format!(
+                    "{what} includes private fields and hidden listings, so it requires the \
+                     `private` grant; these credentials have only the public view"
+                );
+                Err(ApiError::new(Code::Forbidden, detail))
+            }
+        }
+    }
+
+    /// Returns the public view, unless the request asks for `view=full`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Reader::full_access`].
+    pub fn choose(&self, wants_full: bool) -> Result<View, ApiError> {
+        if wants_full { self.full_access("`view=full`").map(View::Full) } else { Ok(View::Public) }
+    }
+
     /// Returns whether the caller is restricted to certain ZIPs.
     pub fn is_limited(&self) -> bool {
         self.0.as_ref().is_some_and(Caller::is_limited)
@@ -64,7 +98,7 @@ impl Reader {
             return Ok(());
         }
         let detail = "cannot access this user's data: use the user's own token with the \
-                      `account` permission, or `users` or `write` and no ZIP limit";
+                      `account` permission, or `users` and no ZIP limit";
         Err(ApiError::new(Code::Forbidden, detail))
     }
 
@@ -77,7 +111,8 @@ impl Reader {
         if self.caller().is_none_or(Caller::may_act_for_all) {
             return Ok(());
         }
-        let detail = "cannot act for all users: this requires `users` or `write`, and no ZIP limit";
+        let detail =
+            "cannot act for all users: this requires the `users` permission and no ZIP limit";
         Err(ApiError::new(Code::Forbidden, detail))
     }
 

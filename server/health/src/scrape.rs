@@ -61,11 +61,6 @@ impl Scrape {
         label(self.series(metric).next()?.0, name)
     }
 
-    /// Returns a label of every series of a metric.
-    pub(crate) fn labels<'a>(&'a self, metric: &'a str, name: &str) -> Vec<&'a str> {
-        self.series(metric).filter_map(|(labels, _)| label(labels, name)).collect()
-    }
-
     /// Returns the highest value of a metric, whose name omits the `platbook_` prefix.
     pub fn max(&self, name: &str) -> Option<f64> {
         self.series(name).map(|(_, value)| value).reduce(f64::max)

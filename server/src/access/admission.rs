@@ -45,21 +45,22 @@ impl Admission {
     }
 
     /// Checks one request. Returns `None` for an anonymous client that has full access.
-    /// `key` identifies the peer's certificate.
-    pub async fn admit(
+    /// `key` identifies the peer's certificate, and the caller needs one of `permissions`.
+    pub async fn admit_any(
         &self,
         peer: &Peer,
         key: Option<RevocationId>,
         token: Option<&str>,
-        permission: Permission,
+        permissions: &[Permission],
     ) -> Result<Option<Caller>, Denial> {
-        let found =
-            self.0.authorize(Ok(token), peer, key, RequiredAccess::Permission(permission)).await;
-        found.map_err(|refusal| match refusal.reason {
+        let found = self.0.authorize(Ok(token), peer, key, RequiredAccess::Identity).await;
+        let caller = found.map_err(|refusal| match refusal.reason {
             Reason::TlsRequired => Denial::Unencrypted,
             Reason::Missing => Denial::Anonymous,
             Reason::Forbidden => Denial::Forbidden,
             _ => Denial::Rejected(refusal.detail().to_string()),
-        })
+        })?;
+        let is_admitted = |caller: &Caller| permissions.iter().any(|one| caller.admits(*one));
+        if caller.as_ref().is_none_or(is_admitted) { Ok(caller) } else { Err(Denial::Forbidden) }
     }
 }

@@ -68,18 +68,17 @@ impl Caller {
 
     /// Returns whether the caller has a permission.
     pub fn has(&self, grant: impl Into<Grant>) -> bool {
-        self.entry.allow.has(grant)
+        self.entry.permissions().has(grant)
     }
 
-    /// Returns whether the caller is a back end that acts for all users, which requires `write`
-    /// without a ZIP limit.
-    pub fn is_back_end(&self) -> bool {
-        self.has(Permission::Write) && !self.is_limited()
+    /// Returns whether the caller has `permission`, or a grant that includes it.
+    pub fn admits(&self, permission: Permission) -> bool {
+        self.entry.permissions().admits(permission)
     }
 
-    /// Returns whether the caller has `users` or `write`, and no ZIP limit.
+    /// Returns whether the caller has `users`, and no ZIP limit.
     pub fn may_act_for_all(&self) -> bool {
-        self.is_back_end() || (self.has(Grant::Users) && !self.is_limited())
+        self.has(Grant::Users) && !self.is_limited()
     }
 
     /// Returns whether the caller may read and change the saved searches and emails of `user`.
@@ -118,7 +117,7 @@ impl Caller {
     pub(crate) fn check(&self, need: RequiredAccess) -> Result<(), Reason> {
         let is_allowed = match need {
             RequiredAccess::Nothing | RequiredAccess::Identity => true,
-            RequiredAccess::Permission(permission) => self.entry.allow.admits(permission),
+            RequiredAccess::Permission(permission) => self.admits(permission),
             RequiredAccess::Role(roles) => {
                 self.entry.role.is_some_and(|role| roles.contains(&role))
             }
@@ -131,7 +130,7 @@ impl Caller {
     }
 }
 
-pub(crate) fn identity(issuer: Option<&str>, name: &str) -> Option<String> {
+fn identity(issuer: Option<&str>, name: &str) -> Option<String> {
     let name = Some(escape(name)).filter(|name| !name.is_empty())?;
     Some(match issuer {
         Some(issuer) => format!("token:{}#{name}", escape(issuer)),

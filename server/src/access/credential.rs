@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use platbook_tls::{PeerCertificate, Role};
+use platbook_tls::{PeerCertificate, Role, SCOPE_PREFIX};
 
 use super::permission::Permissions;
 use super::refusal::Reason;
@@ -20,7 +20,8 @@ pub(crate) struct Credential {
     pub(crate) revocation_id: Option<RevocationId>,
     /// The expiry time, in Unix seconds.
     pub(crate) ends: u64,
-    scope: Permissions,
+    /// The permissions that it states. A certificate may state none.
+    scope: Option<Permissions>,
     role: Option<Role>,
 }
 
@@ -31,7 +32,7 @@ impl Credential {
             issuer: Some(token.issuer.as_str().into()),
             revocation_id: Some(token.id),
             ends: token.ends,
-            scope: token.scope,
+            scope: Some(token.scope),
             role: None,
         }
     }
@@ -42,7 +43,7 @@ impl Credential {
             issuer: None,
             revocation_id: key,
             ends: shown.ends,
-            scope: Permissions::default(),
+            scope: shown.scope.as_deref().map(|scope| Permissions::of_scope([scope], SCOPE_PREFIX)),
             role: shown.role,
         }
     }
@@ -53,13 +54,15 @@ impl Credential {
             return Err(Reason::Revoked);
         }
         let Some(issuer) = &self.issuer else {
-            let role = self.role;
-            let of_role = || Entry { allow: Permissions::of_role(role), role, ..Entry::default() };
-            return Ok(rules.certificates.get(&*self.name).cloned().unwrap_or_else(of_role));
+            let listed = rules.certificates.get(&*self.name).cloned();
+            let mut entry = listed.unwrap_or(Entry { role: self.role, ..Entry::default() });
+            entry.allow.get_or_insert(Permissions::of_certificate(entry.role, self.scope));
+            return Ok(entry);
         };
         let issuer = rules.issuers.get(&**issuer).ok_or(Reason::Issuer)?;
         let entry = issuer.subjects.get(&*self.name).cloned().unwrap_or_default();
-        Ok(Entry { allow: entry.allow.union(self.scope), ..entry })
+        let allow = entry.permissions().union(self.scope.unwrap_or_default());
+        Ok(Entry { allow: Some(allow), ..entry })
     }
 
     /// Returns whether the rules `now` still grant everything that the rules `before` did.
@@ -82,7 +85,7 @@ fn covers(now: &Entry, before: &Entry) -> bool {
         }
     };
     let has_role = before.role.is_none() || now.role == before.role;
-    has_zips && has_role && now.allow.covers(before.allow)
+    has_zips && has_role && now.permissions().covers(before.permissions())
 }
 
 /// Returns whether `now` accepts every token that `before` does.

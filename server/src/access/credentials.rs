@@ -14,7 +14,6 @@ use tracing::{info, warn};
 use super::caller::Caller;
 use super::credential::Credential;
 use super::crypto;
-use super::implied_users::ImpliedUsers;
 use super::keys::Keys;
 use super::rate::Rate;
 use super::refusal::{Reason, Refusal};
@@ -39,7 +38,6 @@ pub(crate) struct Access {
     rules: ArcSwap<Rules>,
     last_reload: Mutex<LastReload>,
     reloads: Notify,
-    pub(crate) implied_users: ImpliedUsers,
     tokens: Mutex<TokenCache>,
     /// Limits the CPU time spent on signature verification.
     new_tokens: Rate,
@@ -82,7 +80,6 @@ impl Access {
             rules: ArcSwap::from_pointee(rules),
             last_reload: Mutex::new(last_reload),
             reloads: Notify::new(),
-            implied_users: ImpliedUsers::default(),
             tokens: Mutex::default(),
             new_tokens: Rate::of_one_core(),
             failures: Counter::default(),
@@ -233,13 +230,6 @@ impl Access {
         let ages = rules.issuers.values().filter_map(|issuer| issuer.keys.as_ref()?.age());
         let oldest = ages.max().unwrap_or_default();
         page.put("platbook_access_keys_age_seconds", oldest.as_secs());
-        let identities = self.implied_users.identities(&rules, self.now());
-        if identities.is_empty() {
-            page.put("platbook_access_implied_users", 0);
-        }
-        for identity in identities {
-            page.put_labelled("platbook_access_implied_users", &[("identity", &identity)], 1);
-        }
     }
 }
 

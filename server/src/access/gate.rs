@@ -143,11 +143,10 @@ impl Gate {
                 return Err(if is_node { Reason::Forbidden } else { Reason::Missing }.into());
             }
         };
-        caller.check(need)?;
-        // Where anonymous callers may do everything, no identity has too much access.
-        if !self.is_open() {
-            access.implied_users.observe(&caller.credential, &caller.entry);
-        }
+        caller.check(need).map_err(|reason| match (reason, need) {
+            (Reason::Forbidden, RequiredAccess::Permission(needed)) => Refusal::lacking(needed),
+            _ => reason.into(),
+        })?;
         Ok(Some(caller))
     }
 }
@@ -247,7 +246,7 @@ mod tests {
         };
         for (role, is_admitted) in [(Role::Node, true), (Role::Client, false)] {
             let id = format!("spiffe://a/platbook/{role}/b").into();
-            let shown = PeerCertificate { id, role: Some(role), ends: u64::MAX };
+            let shown = PeerCertificate { id, role: Some(role), scope: None, ends: u64::MAX };
             let address = "127.0.0.1:9".parse().unwrap();
             let certificate = Some(Arc::new(shown));
             let peer = Peer { address, is_encrypted: true, certificate };

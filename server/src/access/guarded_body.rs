@@ -17,6 +17,7 @@ use tower::{Service, ServiceExt};
 use super::caller::Caller;
 use super::gate::Needs;
 use super::permission::{Permission, RequiredAccess};
+use super::view::View;
 use crate::connection::BoxError;
 
 /// Passes an admitted request to the service, and guards the body of its response.
@@ -29,7 +30,14 @@ where
     S: Service<Request<R>, Response = Response<B>, Error = Infallible>,
 {
     let recipient = recipient(&request, needs);
-    let Ok(response) = service.oneshot(request).await;
+    let view = View::of_request(request.extensions(), request.headers());
+    let is_narrowed = view == View::Public
+        && needs(request.method(), request.uri().path())
+            == RequiredAccess::Permission(Permission::Browse);
+    let Ok(mut response) = service.oneshot(request).await;
+    if is_narrowed {
+        view.confirm(response.headers_mut());
+    }
     response.map(|body| GuardedBody::new(body, recipient))
 }
 
@@ -40,7 +48,7 @@ pub(crate) fn recipient<B>(request: &Request<B>, needs: Needs) -> Option<Caller>
     let is_read = request.method() == Method::GET
         || matches!(
             needs(request.method(), request.uri().path()),
-            RequiredAccess::Permission(Permission::Read | Permission::Follow)
+            RequiredAccess::Permission(Permission::Browse | Permission::Read | Permission::Follow)
                 | RequiredAccess::Role(_)
         );
     is_read.then(|| caller.clone())

@@ -2,7 +2,7 @@
 //!
 //! A caller presents a client certificate or a bearer token (a JWT). The gate verifies it before
 //! the request consumes any of the service's resources. Permissions come from the certificate's
-//! role, the token's scope and the access file, which is reloaded without a restart.
+//! role, its scope or the token's, and the access file, which is reloaded without a restart.
 //!
 //! Verified tokens are cached until their issuer's keys change, but expiry and revocation are
 //! checked on every request. Signature verification is limited to one CPU core, so a flood of new
@@ -20,11 +20,11 @@ pub mod crypto;
 pub(crate) mod fetch;
 pub(crate) mod gate;
 pub(crate) mod guarded_body;
-pub(crate) mod implied_users;
 pub(crate) mod issuer;
 pub(crate) mod keys;
 pub(crate) mod permission;
 pub(crate) mod rate;
+pub(crate) mod reach;
 pub(crate) mod refusal;
 pub(crate) mod revocation;
 pub(crate) mod rules;
@@ -32,6 +32,7 @@ pub(crate) mod rules;
 mod tests;
 pub(crate) mod token;
 pub(crate) mod token_cache;
+pub(crate) mod view;
 
 pub use self::revocation::RevocationId;
 

@@ -9,7 +9,10 @@ use serde::Deserialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Permission {
-    /// Read listings, by ZIP and by id.
+    /// Read and search listings in the public view. A route that requires only this permission
+    /// must show no more than the request's [`View`](crate::View).
+    Browse,
+    /// Read and search whole listings.
     Read,
     /// Create, replace and delete listings.
     Write,
@@ -21,12 +24,18 @@ pub enum Permission {
 
 impl Permission {
     /// Every permission.
-    pub const ALL: [Permission; 4] =
-        [Permission::Read, Permission::Write, Permission::Follow, Permission::Operate];
+    pub const ALL: [Permission; 5] = [
+        Permission::Browse,
+        Permission::Read,
+        Permission::Write,
+        Permission::Follow,
+        Permission::Operate,
+    ];
 
     /// Returns the name used in tokens and in the access file.
     pub const fn as_str(self) -> &'static str {
         match self {
+            Permission::Browse => "browse",
             Permission::Read => "read",
             Permission::Write => "write",
             Permission::Follow => "follow",
@@ -41,7 +50,7 @@ impl FromStr for Permission {
     fn from_str(text: &str) -> Result<Permission, String> {
         let found = Permission::ALL.into_iter().find(|one| one.as_str() == text);
         found.ok_or_else(|| {
-            format!("unknown permission `{text}`: use read, write, follow or operate")
+            format!("unknown permission `{text}`: use browse, read, write, follow or operate")
         })
     }
 }
@@ -61,8 +70,10 @@ pub enum Grant {
     Account,
     /// Access to the accounts, saved searches and emails of all users.
     Users,
-    /// Access to the routes of [`Permission::Write`], without the access to users that it implies.
+    /// Access to the routes of [`Permission::Write`], which may also adopt a consumer group.
     Ingest,
+    /// Access to private fields and hidden listings everywhere, including in SQL.
+    Private,
 }
 
 impl Grant {
@@ -73,15 +84,17 @@ impl Grant {
             Grant::Account => "account",
             Grant::Users => "users",
             Grant::Ingest => "ingest",
+            Grant::Private => "private",
         }
     }
 
-    const fn bit(self) -> u8 {
+    const fn bit(self) -> u16 {
         match self {
             Grant::Route(permission) => 1 << permission as u8,
             Grant::Account => 1 << Permission::ALL.len(),
             Grant::Users => 2 << Permission::ALL.len(),
             Grant::Ingest => 4 << Permission::ALL.len(),
+            Grant::Private => 8 << Permission::ALL.len(),
         }
     }
 }
@@ -96,12 +109,12 @@ impl FromStr for Grant {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Grant, String> {
-        let others = [Grant::Account, Grant::Users, Grant::Ingest];
+        let others = [Grant::Account, Grant::Users, Grant::Ingest, Grant::Private];
         if let Some(grant) = others.into_iter().find(|grant| grant.as_str() == text) {
             return Ok(grant);
         }
         text.parse().map(Grant::Route).map_err(|_| {
-            let known = "read, ingest, write, follow, operate, account or users";
+            let known = "browse, read, private, ingest, write, follow, operate, account or users";
             format!("unknown permission `{text}`: use {known}")
         })
     }
@@ -117,16 +130,29 @@ impl TryFrom<String> for Grant {
 
 /// A set of permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Permissions(u8);
+pub(crate) struct Permissions(u16);
 
 impl Permissions {
-    /// Returns the default permissions of a certificate role. The access file can override them.
-    pub(crate) fn of_role(role: Option<Role>) -> Permissions {
+    /// Parses the words of a scope that begin with `prefix`, and ignores unknown ones.
+    pub(crate) fn of_scope<'a>(
+        lists: impl IntoIterator<Item = &'a str>,
+        prefix: &str,
+    ) -> Permissions {
+        let words = lists.into_iter().flat_map(|list| list.split(' '));
+        words.filter_map(|word| word.strip_prefix(prefix)?.parse::<Grant>().ok()).collect()
+    }
+
+    /// Returns the permissions of a certificate that the access file does not override. `scope` is
+    /// what the certificate itself states, which those of other CAs and earlier releases do not.
+    pub(crate) fn of_certificate(role: Option<Role>, scope: Option<Permissions>) -> Permissions {
         match role {
-            Some(Role::Operator) => Permission::ALL.into_iter().collect(),
-            Some(Role::Client) => {
-                [Permission::Read, Permission::Write, Permission::Follow].into_iter().collect()
+            Some(Role::Operator) => {
+                let routes = Permission::ALL.into_iter().map(Grant::Route);
+                routes.chain([Grant::Users, Grant::Private]).collect()
             }
+            Some(Role::Client) => scope.unwrap_or_else(|| {
+                [Permission::Read, Permission::Write, Permission::Follow].into_iter().collect()
+            }),
             Some(Role::Node | Role::Router) | None => Permissions::default(),
         }
     }
@@ -138,14 +164,24 @@ impl Permissions {
 
     /// Returns whether the set admits to the routes that require `permission`.
     pub(crate) fn admits(self, permission: Permission) -> bool {
-        self.has(permission) || (permission == Permission::Write && self.has(Grant::Ingest))
+        match permission {
+            Permission::Browse => self.has(permission) || self.admits(Permission::Read),
+            Permission::Read => self.has(permission) || self.has(Grant::Private),
+            Permission::Write => self.has(permission) || self.has(Grant::Ingest),
+            Permission::Follow | Permission::Operate => self.has(permission),
+        }
     }
 
     /// Returns whether the set allows everything that `other` does.
     pub(crate) fn covers(self, other: Permissions) -> bool {
         let mut allowed = self.0;
         if self.has(Permission::Write) {
-            allowed |= Grant::Ingest.bit() | Grant::Users.bit();
+            allowed |= Grant::Ingest.bit();
+        }
+        for lesser in [Permission::Browse, Permission::Read] {
+            if self.admits(lesser) {
+                allowed |= Grant::Route(lesser).bit();
+            }
         }
         other.0 & !allowed == 0
     }

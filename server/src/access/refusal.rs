@@ -6,6 +6,7 @@ use http::{HeaderValue, Response};
 use http_body_util::Full;
 use platbook_protocol::problem::{Code, Problem};
 
+use super::permission::{Grant, Permission};
 use crate::metrics::{Counter, Page};
 use crate::status::FullResponse;
 
@@ -74,6 +75,16 @@ impl Refusal {
     /// Creates a denial with a custom error message.
     pub(crate) fn new(reason: Reason, detail: String) -> Refusal {
         Refusal { reason, detail: Some(detail) }
+    }
+
+    /// Creates a denial that names the least permission that would admit the request.
+    pub(crate) fn lacking(permission: Permission) -> Refusal {
+        let least = if permission == Permission::Write { Grant::Ingest } else { permission.into() };
+        let detail = format!(
+            "these credentials do not allow this request: it requires the `{}` permission",
+            least.as_str()
+        );
+        Refusal::new(Reason::Forbidden, detail)
     }
 
     /// Returns the human-readable error message.

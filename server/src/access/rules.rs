@@ -47,10 +47,17 @@ struct EntryTable {
 /// The permissions and limits of one token subject or certificate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
-    pub(crate) allow: Permissions,
+    /// `None` in the access file leaves the permissions to the credential.
+    pub(crate) allow: Option<Permissions>,
     pub(crate) role: Option<Role>,
     pub(crate) zips: Option<Arc<[String]>>,
     pub(crate) rate: Option<Arc<Rate>>,
+}
+
+impl Entry {
+    pub(crate) fn permissions(&self) -> Permissions {
+        self.allow.unwrap_or_default()
+    }
 }
 
 /// A trusted token issuer.
@@ -152,7 +159,7 @@ fn issuer(
 }
 
 impl EntryTable {
-    /// Builds the entry for a certificate. Without `allow`, its role determines the permissions.
+    /// Builds the entry for a certificate.
     fn of_certificate(self, id: &str) -> Result<Entry, String> {
         let named = Role::of_id(id);
         if matches!(named, Some(Role::Node | Role::Router)) {
@@ -165,9 +172,7 @@ impl EntryTable {
             (Some(role), None) => Some(role.parse()?),
             (None, named) => named,
         };
-        let of_role = self.allow.is_none().then(|| Permissions::of_role(role));
-        let entry = self.checked()?;
-        Ok(Entry { allow: of_role.unwrap_or(entry.allow), role, ..entry })
+        Ok(Entry { role, ..self.checked()? })
     }
 
     fn checked(self) -> Result<Entry, String> {
@@ -185,7 +190,7 @@ impl EntryTable {
             );
         }
         Ok(Entry {
-            allow: allow.into_iter().flatten().collect(),
+            allow: allow.map(Permissions::from_iter),
             role: None,
             zips: zips.map(Arc::from),
             rate: requests_per_second.map(|most| Arc::new(Rate::per_second(most))),
@@ -219,10 +224,14 @@ mod tests {
             "#,
         )
         .expect("the example of the documentation");
-        let search = &rules.issuers["https://id.example.com"].subjects["search"];
-        assert!(search.allow.has(Permission::Follow) && !search.allow.has(Permission::Write));
+        let search = &rules.issuers["https://id.example.com"].subjects["search"].permissions();
+        assert!(search.has(Permission::Follow) && !search.has(Permission::Write));
         assert!(rules.revoked.contains("old", None) && rules.has_issuers());
-        assert!(rules.certificates["spiffe://prod/ns/db/sa/ingest"].allow.has(Permission::Write));
+        assert!(
+            rules.certificates["spiffe://prod/ns/db/sa/ingest"]
+                .permissions()
+                .has(Permission::Write)
+        );
         let rules = parse("[certificates.\"spiffe://prod/ns/db/sa/store\"]\nrole = \"node\"");
         let roles = rules.expect("an external ID can have the node role").roles();
         assert_eq!(roles["spiffe://prod/ns/db/sa/store"], Role::Node);

@@ -15,10 +15,10 @@ use super::caller::Caller;
 use super::credential::Credential;
 use super::credentials::Access;
 use super::guarded_body::{GuardedBody, recipient};
-use super::implied_users::ImpliedUsers;
-use super::permission::{Grant, Permission, RequiredAccess};
+use super::permission::{Grant, Permission, Permissions, RequiredAccess};
 use super::rules::Rules;
 use super::token::Verified;
+use super::view::{VIEW_HEADER, View};
 use crate::clock::Clock;
 
 const ID: &str = "spiffe://a/platbook/client/b";
@@ -26,7 +26,7 @@ const ISSUER: &str = "issuers.i = { audience = 'a', jwks = 'k' }";
 const RELOAD: Duration = Duration::from_secs(5);
 
 fn shown(id: &str) -> PeerCertificate {
-    PeerCertificate { id: id.into(), role: Role::of_id(id), ends: u64::MAX }
+    PeerCertificate { id: id.into(), role: Role::of_id(id), scope: None, ends: u64::MAX }
 }
 
 fn token(scope: &str) -> Credential {
@@ -74,9 +74,9 @@ impl Admitted {
 }
 
 #[test]
-fn ingest_writes_listings_but_acts_for_no_user() {
+fn a_writer_of_listings_acts_for_no_user() {
     for (allow, acts_for_all) in
-        [("'ingest'", false), ("'write'", true), ("'ingest','users'", true)]
+        [("'ingest'", false), ("'write'", false), ("'ingest','users'", true)]
     {
         let caller = Admitted::with(&format!("allow = [{allow}]")).caller;
         assert_eq!(caller.check(RequiredAccess::Permission(Permission::Write)), Ok(()));
@@ -100,7 +100,11 @@ fn access_is_lost_exactly_when_an_entry_allows_less() {
         ("zips = ['981']", "zips = ['100', '98']", true),
         ("zips = ['981']", "", true),
         ("allow = ['read']", "allow = ['follow', 'read']", true),
-        ("allow = ['ingest', 'users']", "allow = ['write']", true),
+        ("allow = ['ingest', 'users']", "allow = ['write']", false),
+        ("allow = ['ingest']", "allow = ['write']", true),
+        ("allow = ['private']", "allow = ['read']", false),
+        ("allow = ['read']", "allow = ['browse']", false),
+        ("allow = ['browse', 'read']", "allow = ['private']", true),
         ("", "requests_per_second = 1", true),
     ] {
         let kept = keeps(&certificate, &of_certificate(before), &of_certificate(now));
@@ -170,6 +174,7 @@ fn the_outcome_of_a_write_is_never_withheld() {
         ("GET", "/operate", true),
         ("POST", "/follow", true),
         ("POST", "/read", true),
+        ("POST", "/browse", true),
         ("POST", "/write", false),
         ("DELETE", "/operate", false),
     ] {
@@ -180,20 +185,36 @@ fn the_outcome_of_a_write_is_never_withheld() {
 }
 
 #[test]
-fn identities_are_reported_while_write_alone_gives_them_users() {
-    let implied = ImpliedUsers::default();
-    let found = |text: &str, now| implied.identities(&rules(text), now).join(" ");
-    let certificate = format!("cert:{ID}");
-    assert_eq!(found(&of_certificate("allow = ['write']"), 0.0), certificate);
-    for entry in ["['ingest']", "['write', 'users']", "['write', 'operate']"] {
-        assert_eq!(found(&of_certificate(&format!("allow = {entry}")), 0.0), "");
-    }
-    assert_eq!(found(&format!("{}\nrevoked.subjects = ['{ID}']", of_certificate("")), 0.0), "");
+fn a_certificate_has_its_own_scope_unless_its_entry_replaces_it() {
+    let permissions = |scope: Option<&str>, text: &str| {
+        let shown = PeerCertificate { scope: scope.map(String::from), ..shown(ID) };
+        Credential::of_certificate(&shown, None).entry(&rules(text)).unwrap().permissions()
+    };
+    let of = |names: &str| Permissions::of_scope([names], "");
+    let (browse, limited) = (Some("platbook:browse"), of_certificate("zips = ['981']"));
+    assert_eq!(permissions(browse, ""), of("browse"));
+    assert_eq!(permissions(browse, &limited), of("browse"));
+    assert_eq!(permissions(browse, &of_certificate("allow = ['follow']")), of("follow"));
+    assert_eq!(permissions(Some("platbook:"), ""), of(""));
+    assert_eq!(permissions(Some("platbook:read platbook:later"), ""), of("read"));
+    assert_eq!(permissions(None, &limited), of("read write follow"), "issued without a scope");
+}
 
-    for credential in [Credential::of_certificate(&shown(ID), None), token("write")] {
-        implied.observe(&credential, &credential.entry(&rules(ISSUER)).unwrap());
+#[test]
+fn only_a_grant_widens_the_view() {
+    for (allow, is_full_over_http, is_full_in_sql) in [
+        ("'browse', 'ingest', 'users', 'account'", false, false),
+        ("'read'", true, false),
+        ("'follow'", true, false),
+        ("'private'", true, true),
+    ] {
+        let caller = Admitted::with(&format!("allow = [{allow}]")).caller;
+        assert_eq!(View::of_session(Some(&caller)) != View::Public, is_full_in_sql, "{allow}");
+        let mut request = Request::builder().extension(caller).body(()).unwrap();
+        let view =
+            |request: &Request<()>| View::of_request(request.extensions(), request.headers());
+        assert_eq!(view(&request) != View::Public, is_full_over_http, "{allow}");
+        request.headers_mut().insert(VIEW_HEADER, "full".parse().unwrap());
+        assert_eq!(view(&request), View::Public, "the header can only narrow");
     }
-    assert_eq!(found(ISSUER, 0.0), format!("{certificate} token:i#s"));
-    assert_eq!(found(ISSUER, 2_000.0), certificate, "the token has expired");
-    assert_eq!(found(&of_certificate("allow = ['ingest']"), 0.0), "");
 }

@@ -5,12 +5,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::KeyAlgorithm;
 use jsonwebtoken::{Algorithm, Validation};
+use platbook_tls::SCOPE_PREFIX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::keys::Key;
-use super::permission::{Grant, Permissions};
+use super::permission::Permissions;
 use super::refusal::Reason;
 use super::revocation::RevocationId;
 
@@ -20,8 +21,6 @@ const TOKEN_BYTES_MAX: usize = 8 << 10;
 const SKEW_SECONDS: f64 = 60.0;
 /// The maximum time between a token's issuance and its expiry.
 const LIFETIME_SECONDS_MAX: f64 = 24.0 * 3_600.0;
-/// The prefix of permissions in the `scope` claim.
-const SCOPE_PREFIX: &str = "platbook:";
 /// Entra ID backdates `iat` by five minutes, and its managed identity tokens last 24 hours.
 const ENTRA_BACKDATING_SECONDS: f64 = 300.0;
 /// The prefix of permissions in Cognito, which names scopes `RESOURCE_SERVER/NAME`.
@@ -221,8 +220,7 @@ impl Claims {
         }
         let prefix =
             if provider == Provider::Cognito { COGNITO_SCOPE_PREFIX } else { SCOPE_PREFIX };
-        let words = lists.iter().flat_map(|list| list.split(' '));
-        words.filter_map(|word| word.strip_prefix(prefix)?.parse::<Grant>().ok()).collect()
+        Permissions::of_scope(lists, prefix)
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn required_access(method: &Method, path: &str) -> RequiredAccess {
             RequiredAccess::Identity
         }
         (&Method::GET | &Method::HEAD, "/v1/search" | "/v1/suggest" | "/v1/clusters")
-        | (&Method::POST, "/v1/search") => RequiredAccess::Permission(Permission::Read),
+        | (&Method::POST, "/v1/search") => RequiredAccess::Permission(Permission::Browse),
         (_, _) => RequiredAccess::Permission(Permission::Operate),
     }
 }
@@ -211,6 +211,7 @@ async fn search_by_body(
 
 async fn respond(app: &App, reader: &Reader, request: SearchRequest) -> Result<Response, ApiError> {
     reader.check(&request.filter.criteria.zips)?;
+    let view = reader.choose(request.wants_full)?;
     // An outdated index may lack the tags of these filters, and would then match nothing.
     let needs_current = !request.background.is_empty();
     if needs_current {
@@ -239,7 +240,7 @@ async fn respond(app: &App, reader: &Reader, request: SearchRequest) -> Result<R
     if request.with_listings || request.with_highlights || is_outdated {
         let listings = fetch::read(&app.client, reader, &ids).await?;
         let fill = move || {
-            page.fill(&listings, &request, &condition, is_outdated);
+            page.fill(&listings, (&request, view), &condition, is_outdated);
             page
         };
         let failed = |error| ApiError::new(Code::Internal, format!("cannot build hits: {error}"));

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_listing::Visibility;
+use platbook_server::View;
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 
 use crate::condition::Condition;
 use crate::find::Found;
@@ -102,7 +103,7 @@ impl Page {
     pub(crate) fn fill(
         &mut self,
         listings: &[Option<platbook_client::Listing>],
-        request: &SearchRequest,
+        (request, view): (&SearchRequest, View),
         condition: &Condition,
         is_outdated: bool,
     ) {
@@ -117,11 +118,13 @@ impl Page {
                 self.facets.clear();
                 continue;
             }
-            if request.with_listings && request.is_public_view {
-                hit.listing = to_raw_value(&listing.public_json()).ok();
-            } else if request.with_listings {
-                hit.listing = serde_json::from_slice(stored.body()).ok();
-            }
+            hit.listing = match view {
+                _ if !request.with_listings => None,
+                View::Full(_) => serde_json::from_slice(stored.body()).ok(),
+                View::Public => {
+                    listing.public_body(&hit.id).and_then(|body| RawValue::from_string(body).ok())
+                }
+            };
             hit.highlights = request.with_highlights.then(|| matched_words(condition, &listing));
             self.hits.push(hit);
         }

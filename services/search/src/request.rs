@@ -31,7 +31,8 @@ pub(crate) struct SearchRequest {
     pub(crate) with_facets: bool,
     pub(crate) with_listings: bool,
     pub(crate) with_highlights: bool,
-    pub(crate) is_public_view: bool,
+    /// Whether the request has `view=full`.
+    pub(crate) wants_full: bool,
     /// Wait for the index to include every write acknowledged before this time.
     pub(crate) min_at: Option<u64>,
 }
@@ -68,7 +69,7 @@ impl Default for SearchRequest {
             with_facets: false,
             with_listings: true,
             with_highlights: false,
-            is_public_view: false,
+            wants_full: false,
             min_at: None,
         }
     }
@@ -102,7 +103,7 @@ impl SearchRequest {
             "highlight" => self.with_highlights = boolean(name, text)?,
             "interpret" => self.is_interpreted = boolean(name, text)?,
             "prefix" => self.is_prefix = boolean(name, text)?,
-            "view" if matches!(text, "public" | "full") => self.is_public_view = text == "public",
+            "view" if matches!(text, "public" | "full") => self.wants_full = text == "full",
             "view" => return Err(bad(format!("view: `{text}` is neither public nor full"))),
             "min_at" => self.min_at = Some(value(name, text)?),
             _ => return Err(bad(format!("unknown parameter `{name}`"))),

@@ -23,7 +23,8 @@ use crate::text::tokenizer;
 pub(crate) const FORMAT: u32 = 2;
 /// The version of the terms within the fields of [`FORMAT`]. Level 1 adds sources and offices,
 /// level 2 the month and day of a closing, and level 3 the days on the market and the history.
-const TERM_LEVEL: u64 = 3;
+/// Level 4 omits remarks that have the house number of a withheld address.
+const TERM_LEVEL: u64 = 4;
 
 /// Identifies the rules by which documents are derived. An index with another value is rebuilt.
 ///

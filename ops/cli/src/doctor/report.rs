@@ -6,7 +6,7 @@ use platbook_client::TimeMs;
 use platbook_health::Severity::{Unchecked, Warning};
 use platbook_health::{
     Backups, Check, Diagnosis, Finding, Process, advise_recovery, check_cluster, check_groups,
-    check_identities, check_process, merge_by_cause,
+    check_process, merge_by_cause,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -66,7 +66,6 @@ impl<'a> Report<'a> {
         findings.extend(feed::check_standbys(survey.processes()));
         findings.extend(check_lists(survey));
         findings.extend(check_versions(survey));
-        findings.extend(check_identities(survey.processes()));
         findings.extend(survey.backups.check(at, lag_seconds_max));
         for check in CHECKS {
             let is_explained =

@@ -9,6 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use platbook_listing::visibility::deciding_flag;
 use platbook_listing::{Listing, Status, Visibility};
+use platbook_parser::listing_of;
 use platbook_protocol::ordering::SEQUENCED;
 use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::rpc::{Consistency, ListKind};
@@ -23,7 +24,6 @@ use crate::params::{self, Deadline, Segment};
 use crate::problem::ApiError;
 use crate::read::by_id::{self, Found};
 use crate::read::lists::{Entry, ListPosition, list};
-use crate::read::subject::listing_of;
 
 /// The number of quarantined messages to describe.
 const MESSAGES_MAX: usize = 10;

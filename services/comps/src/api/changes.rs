@@ -83,6 +83,8 @@ pub(super) async fn follow(
     reader: Reader,
     mut params: Params,
 ) -> Result<Json<ChangePage>> {
+    // A change that ends an opportunity names its listing, even if that has become hidden.
+    reader.full_access("the stream of changes")?;
     let queries = Queries {
         reassessment: Query::take(&mut params.clone(), &reader)?,
         explanation: Query::take(&mut params, &reader)?,

@@ -125,9 +125,9 @@ pub(crate) fn required_access(_: &Method, path: &str) -> RequiredAccess {
         "/healthz" | "/readyz" => RequiredAccess::Nothing,
         "/metrics" | "/v1/comps/status" | "/v1/openapi.json" => RequiredAccess::Identity,
         "/v1/opportunities/changes" => RequiredAccess::Permission(Permission::Follow),
-        "/v1/offers" => RequiredAccess::Permission(Permission::Read),
+        "/v1/offers" => RequiredAccess::Permission(Permission::Browse),
         _ if path.starts_with("/v1/estimates") || path.starts_with("/v1/opportunities") => {
-            RequiredAccess::Permission(Permission::Read)
+            RequiredAccess::Permission(Permission::Browse)
         }
         _ if path.starts_with(PEER_PATH) => RequiredAccess::Permission(Permission::Follow),
         _ => RequiredAccess::Permission(Permission::Operate),

@@ -112,10 +112,11 @@ impl View {
     }
 
     pub(super) fn take(params: &mut Params, reader: Reader, comparables: usize) -> Result<View> {
+        let wants_full = params.choice("view", &[("public", false), ("full", true)])?;
         Ok(View {
+            is_full: reader.choose(wants_full)? != platbook_server::View::Public,
             reader,
             visible_zips: params.list("visible_zips", 2)?,
-            is_full: params.choice("view", &[("public", false), ("full", true)])?,
             comparables: params.number("comparables", 0..=COMPARABLES_MAX)?.unwrap_or(comparables),
         })
     }

@@ -8,7 +8,9 @@ use platbook_protocol::problem::Problem;
 use crate::access::site::{Site, User};
 
 /// Valid tokens: a label, the subject and the permissions. `ada` owns the data under `{user}`.
-const TOKENS: [(&str, &str, &str); 10] = [
+const TOKENS: [(&str, &str, &str); 12] = [
+    ("browse", "app", "browse"),
+    ("private", "app", "private"),
     ("read", "app", "read"),
     ("write", "app", "write"),
     ("ingest", "app", "ingest"),
@@ -20,9 +22,9 @@ const TOKENS: [(&str, &str, &str); 10] = [
     ("other-user", "bob", "read,account"),
     ("limited", "partner", "read,write,follow,operate,account"),
 ];
-/// Certificates: a label, the role and the name.
+/// Certificates: a label, the role and the name. The access file names the last two.
 const CERTIFICATES: [(&str, &str, &str); 6] = [
-    ("client", "client", "app"),
+    ("client", "client", "analyst"),
     ("operator", "operator", "admin"),
     ("node", "node", "2"),
     ("router", "router", "b"),
@@ -45,24 +47,23 @@ enum Outcome {
 fn expected(policy: &str, credential: &str) -> Outcome {
     let is_one_of = |labels: &str| labels.split(' ').any(|label| label == credential);
     let is_unauthenticated = INVALID.contains(&credential) || is_one_of("none revoked");
+    let is_reader = is_one_of("browse read private owner-read other-user client service operator");
     let is_admitted = match policy {
         "public" => true,
         // The ingester has neither `--auth` nor `--access`.
         "loopback" if credential == "external-owner" => return Outcome::Rejected(401),
         "loopback" => !INVALID.contains(&credential),
         "known" => !is_unauthenticated && credential != "revoked-client",
-        "read" => is_one_of("read owner-read other-user client operator limited limited-client"),
-        "read-all" => is_one_of("read owner-read other-user client operator"),
-        "write-all" => is_one_of("ingest write client operator"),
-        "users-all" => is_one_of("users write client operator"),
-        "follow" => is_one_of("follow client operator limited limited-client"),
-        "follow-all" => is_one_of("follow client operator"),
-        "stream-all" => is_one_of("follow ingest write client operator"),
+        "read" => is_reader || is_one_of("limited limited-client"),
+        "read-all" => is_reader,
+        "write-all" => is_one_of("ingest write service operator"),
+        "users-all" => is_one_of("users operator"),
+        "follow" => is_one_of("follow service operator limited"),
+        "follow-all" => is_one_of("follow service operator"),
+        "stream-all" => is_one_of("follow ingest write service operator"),
         "operate-all" => is_one_of("operate operator"),
-        "account" => is_one_of("owner external-owner users write client operator"),
-        "own-account" => {
-            is_one_of("owner external-owner other-user limited users write client operator")
-        }
+        "account" => is_one_of("owner external-owner users operator"),
+        "own-account" => is_one_of("owner external-owner other-user limited users operator"),
         "cluster" => is_one_of("node router"),
         "node" => is_one_of("node"),
         _ => panic!("unknown policy `{policy}`"),
@@ -106,7 +107,9 @@ pub(crate) fn routes() -> Vec<Route> {
 
 fn credentials(site: &Site) -> Vec<(&'static str, User)> {
     let untrusted = site.run("certs token ada --ca other --allow read,write,follow,operate");
+    site.run("certs issue client app --ca ca --out service --allow read,write,follow");
     let mut all = vec![
+        ("service", site.user("service", None)),
         ("none", site.bearer(None)),
         ("malformed", site.bearer(Some("not-a-token".to_string()))),
         ("expired", site.external_token(2)),

@@ -1,9 +1,7 @@
 //! The identities that `platbook setup` creates, and open streams when the access file changes.
 
 use std::fs;
-use std::process::Command;
 
-use platbook_chaos_tests::beside::program;
 use platbook_chaos_tests::wait;
 
 use crate::access::site::{Site, TIMEOUT, User, read_until};
@@ -32,21 +30,13 @@ async fn until_status(user: &User, url: &str, expected: u16) {
     wait::until("the new rules apply", TIMEOUT, check).await.unwrap();
 }
 
-/// Returns the report of `doctor`, whose verdict does not matter here.
-fn doctor(site: &Site) -> String {
-    let mut command = Command::new(program("platbook"));
-    command.arg("doctor").args(site.client_flags().split(' ')).current_dir(site.path(""));
-    String::from_utf8(command.output().unwrap().stdout).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_console_acts_for_users_and_doctor_names_an_older_ingester() {
+async fn only_the_console_acts_for_users_and_removing_an_entry_widens_nothing() {
     let mut site = Site::with_store().await;
     let ingester = site.certificate("client", "ingest");
     let listing = site.url("router") + "/v1/listings/a";
-    assert_eq!(ingester.call("PUT", &listing, LISTING).await.0, 200);
-    let warning = "cert:spiffe://platbook/platbook/client/ingest can act for every user";
-    assert!(doctor(&site).contains(warning));
+    let (status, refusal) = ingester.call("PUT", &listing, LISTING).await;
+    assert!(status == 403 && refusal.contains("`ingest`"), "{status}: {refusal}");
 
     replace_rules(&site, &generated_rules(&site));
     let flags = format!("{} --auth --access access.toml", site.client_flags());
@@ -62,8 +52,11 @@ async fn only_the_console_acts_for_users_and_doctor_names_an_older_ingester() {
     }
     until_status(&ingester, &listing, 403).await;
     assert_eq!(ingester.call("PUT", &listing, LISTING).await.0, 200);
-    let report = doctor(&site);
-    assert!(report.contains("verdict") && !report.contains("every user"), "{report}");
+
+    replace_rules(&site, "");
+    until_status(&ingester, &listing, 200).await;
+    assert!(ingester.call("GET", &listing, "").await.1.contains("@platbook.view"));
+    assert_eq!(ingester.call("PUT", &listing, LISTING).await.0, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]

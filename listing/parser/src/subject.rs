@@ -1,15 +1,16 @@
 //! Finds the listing that a quarantined message is about.
 //!
 //! Most such messages do not parse, so the ID is also searched for in the text. The result is a
-//! hint for administrators and never decides a write.
+//! hint for administrators and tells `forget` which messages to erase, but never decides a write.
 
-use platbook_parser::model::names;
-use platbook_parser::{Parsed, Parser};
 use platbook_protocol::ListingId;
 use serde_json::Value;
 
+use crate::message::{Parsed, Parser};
+use crate::model::names;
+
 /// Returns the ID of the listing that `message` names, if it can be read.
-pub(crate) fn listing_of(parser: &Parser, message: &[u8]) -> Option<ListingId> {
+pub fn listing_of(parser: &Parser, message: &[u8]) -> Option<ListingId> {
     match parser.message(message) {
         Ok(Parsed::Upsert(listing)) => Some(listing.id),
         Ok(Parsed::Delete { id, .. }) => Some(id),
