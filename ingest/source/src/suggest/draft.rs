@@ -5,7 +5,7 @@ use std::fmt;
 
 use platbook_input::{Decimal, number_in};
 use platbook_listing::names::is_any;
-use platbook_listing::{Field, Kind, Mapping};
+use platbook_listing::{Access, Field, Kind, Mapping};
 
 use super::codes::{self, Meaning};
 use super::costs::{self, Periods};
@@ -77,16 +77,32 @@ fn example(column: &Column) -> String {
     column.examples.first().map(|text| format!("{text:.40}")).unwrap_or_default()
 }
 
+/// Returns an example of a mapped column, unless it may be a withheld address or a private text.
+fn public_example(field: Field, column: &Column) -> String {
+    let is_status = matches!(field, Field::Status | Field::MlsStatus | Field::TransactionType);
+    match field.access() {
+        Access::Address => "private".to_string(),
+        Access::Private if field.kind() == Kind::Text && !is_status => "private".to_string(),
+        Access::Private | Access::Public => example(column),
+    }
+}
+
 /// Describes an unmapped column. All codes of a short list are shown, because it may be a status.
 fn sample(column: &Column) -> String {
     let values = column.values();
     let is_code = |text: &str| text.len() <= 4 && text.chars().all(char::is_alphabetic);
-    if (2..=CODES_MAX).contains(&values.len()) && values.iter().all(|(text, _)| is_code(text)) {
+    // Short names look like codes, but do not repeat.
+    let repeats = values.iter().any(|(_, count)| *count > 1);
+    if (2..=CODES_MAX).contains(&values.len())
+        && repeats
+        && values.iter().all(|(text, _)| is_code(text))
+    {
         let counts = values.iter().map(|(text, count)| format!("{text} ({count})"));
         return counts.collect::<Vec<_>>().join(", ");
     }
-    // Longer text may be private notes, and mapping files are shared.
-    Some(example(column)).filter(|text| text.split(' ').count() <= 2).unwrap_or("text".into())
+    // Any other value may be a name, a phone number or a door code, and mapping files are shared.
+    let has_letters = column.examples.iter().any(|text| text.contains(char::is_alphabetic));
+    if has_letters { "text" } else { "digits" }.to_string()
 }
 
 pub(super) fn guess_mark(is_guess: bool) -> &'static str {
@@ -212,10 +228,8 @@ impl<'a> Draft<'a> {
             let entry = format!("{} = {}", key_of(*field), location(&columns, columns.len() > 1));
             let meaning =
                 if *field == Field::CurrentPrice { " (asking, or closing once sold)" } else { "" };
-            line(
-                &entry,
-                &format!("{}{}{meaning}", guess_mark(choice.is_guess), example(choice.column)),
-            )
+            let example = public_example(*field, choice.column);
+            line(&entry, &format!("{}{example}{meaning}", guess_mark(choice.is_guess)))
         });
         let prices = [Field::ListPrice, Field::CurrentPrice, Field::ClosePrice, Field::LeaseAmount];
         let needed = [

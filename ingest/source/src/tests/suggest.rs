@@ -44,6 +44,18 @@ fn an_mls_export_is_right_with_its_suggestion_and_safe_without() {
 }
 
 #[test]
+fn a_suggestion_quotes_no_name_code_or_address() {
+    let export = "ML#,Zip Code,Price,Address,APN,Titleholder,Occ,Entry\n\
+                  1,97038,410000,77 Withheld Ln,P-9921,Jane Example,Ann,4711\n\
+                  2,97038,395000,78 Withheld Ln,P-9922,John Example,Bob,4712\n";
+    let mapping = suggest(export).unwrap();
+    assert!(mapping.contains("/Titleholder") && mapping.contains("/Address"), "{mapping}");
+    for secret in ["Withheld", "P-992", "Example", "Ann", "471"] {
+        assert!(!mapping.contains(secret), "{secret}: {mapping}");
+    }
+}
+
+#[test]
 fn a_register_of_sales_gets_a_composite_key_units_and_a_date_order() {
     let loaded = load(REGISTER, Some(&suggest(REGISTER).unwrap()));
     let facts = loaded.facts();
