@@ -7,6 +7,9 @@ use crate::beside::{program, ready};
 use crate::cluster::free_addresses;
 use crate::{Error, Process, Program};
 
+/// The permissions of the client certificates.
+const CLIENTS: &str = "read,write,follow";
+
 /// A store with two shards. Its directory holds the operator certificate `admin` and the client
 /// certificates `service` and `other`.
 #[derive(Debug)]
@@ -29,8 +32,9 @@ impl AuthenticatedStore {
         let store = AuthenticatedStore { router_address, dir: dir.to_owned(), _node: None };
         store.certs("init ca");
         store.certs("issue node 1 --ca ca --out node");
-        for (role, name) in [("operator", "admin"), ("client", "service"), ("client", "other")] {
-            store.certs(&format!("issue {role} {name} --ca ca --out {name}"));
+        store.certs("issue operator admin --ca ca --out admin");
+        for name in ["service", "other"] {
+            store.certs(&format!("issue client {name} --allow {CLIENTS} --ca ca --out {name}"));
         }
         let flags = format!(
             "node --id 1 --shards 2 --auth --listen {listen} --peers 1={listen} --router {}",

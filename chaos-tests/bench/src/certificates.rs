@@ -19,7 +19,9 @@ pub(super) fn make(dir: &Path, nodes: usize) -> anyhow::Result<PathBuf> {
     let others = others.map(|(role, name)| (role, name.to_string()));
     for (role, name) in nodes.chain(others) {
         let (ca, out) = (Path::new("--ca"), Path::new("--out"));
-        certs(&["issue", role, &name], &[ca, &authority, out, &made.join(&name)])?;
+        let mut words = vec!["issue", role, &name];
+        words.extend((role == "client").then_some("--allow=read,write,follow"));
+        certs(&words, &[ca, &authority, out, &made.join(&name)])?;
     }
     Ok(made)
 }

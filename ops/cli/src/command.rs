@@ -138,7 +138,7 @@ pub(crate) enum Command {
     /// Create a CA, and issue certificates and bearer tokens
     #[command(after_help = examples(&[
         "certs init ca",
-        "certs issue client app --ca ca --out app",
+        "certs issue client app --allow read,follow --ca ca --out app",
     ]))]
     Certs(certs::CertsArgs),
     /// Check the whole installation, and name each problem with its remedy

@@ -63,18 +63,38 @@ fn openssl_accepts_issued_certificates_and_the_ca_is_never_overwritten() {
 }
 
 #[test]
-fn the_issuer_of_a_client_certificate_is_told_how_to_restrict_it() {
+fn a_client_only_browses_unless_it_is_allowed_more_and_a_renewal_narrows_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
-    run_ok(dir, "init ca --domain prod");
-    for target in ["--out analyst", "--kubernetes"] {
-        let output = certs(dir, &format!("issue client analyst --ca ca {target}"));
-        let warning = String::from_utf8_lossy(&output.stderr);
-        let entry = r#"[certificates."spiffe://prod/platbook/client/analyst"]"#;
-        assert!(warning.contains("can write") && warning.contains(entry), "{warning}");
-        assert!(!String::from_utf8_lossy(&output.stdout).contains("warning:"));
+    let shown = |path: &str| {
+        let rows: Value =
+            serde_json::from_str(&run_ok(dir, &format!("show {path} -o json"))).unwrap();
+        serde_json::from_value::<Vec<String>>(rows[0]["permissions"].clone()).unwrap().join(",")
+    };
+    run_ok(dir, "init ca");
+    // Earlier releases and other CAs state no permissions.
+    fs::create_dir(dir.join("c")).expect("a directory");
+    openssl(
+        dir,
+        "req -x509 -key ca/ca.key -subj /OU=Sales -out c/tls.crt \
+         -addext subjectAltName=URI:spiffe://other/platbook/client/old",
+    );
+    assert_eq!(shown("c"), "read,write,follow");
+    for (words, allowed) in [
+        ("old", "read,write,follow"),
+        ("analyst", "browse"),
+        ("analyst --allow read,follow", "read,follow"),
+        ("analyst --host example.com", "read,follow"),
+    ] {
+        let printed = run_ok(dir, &format!("issue client {words} --ca ca --out c"));
+        assert!(printed.ends_with(&format!(", allows {allowed}\n")), "{printed}");
+        assert_eq!(shown("c"), allowed);
     }
-    assert!(certs(dir, "issue node 1 --ca ca --out node").stderr.is_empty());
+    let subject = openssl(dir, "x509 -in c/tls.crt -noout -subject -nameopt RFC2253");
+    assert!(subject.contains("OU=platbook:read platbook:follow"), "{subject}");
+    assert!(run_err(dir, "issue node 1 --allow read --ca ca --out n").contains("role client"));
+    fs::write(dir.join("token"), run_ok(dir, "token a --ca ca --allow browse,account")).unwrap();
+    assert_eq!(shown("token"), "browse,account");
 }
 
 #[test]

@@ -73,9 +73,17 @@ pub(crate) async fn encrypted_cluster_with(dir: &Path, links: Option<Links>) -> 
     };
     certs(&["init", "ca"]);
     let nodes = ["node-1", "node-2", "node-3"].map(|name| ("node", name));
-    for (role, name) in nodes.into_iter().chain([("router", "router"), ("client", "ingest")]) {
+    for (role, name) in nodes.into_iter().chain([("router", "router")]) {
         certs(&["issue", role, name, "--ca", "ca", "--out", &format!("tls/{name}")]);
     }
+    certs(&[
+        "issue",
+        "client",
+        "ingest",
+        "--allow=read,write,follow",
+        "--ca=ca",
+        "--out=tls/ingest",
+    ]);
     start(dir, &[], links, Some(dir.join("tls")), Path::new(crate::platbook_path())).await
 }
 

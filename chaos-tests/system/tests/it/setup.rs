@@ -230,6 +230,45 @@ fn members_turn_on_sign_in_and_keys_and_a_mistyped_list_is_refused() {
 }
 
 #[test]
+fn a_certificate_states_the_permissions_of_its_service_and_follows_their_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let allowed = |holder: &str| {
+        let shown = platbook(dir, &format!("certs show site/{holder} -o json"), "").unwrap();
+        serde_json::from_str::<serde_json::Value>(&shown).unwrap()[0]["permissions"].to_string()
+    };
+    setup(dir, "b = { run = ['console'] }").unwrap();
+    assert_eq!([allowed("prometheus"), allowed("hosts/b/console")], ["[]", r#"["read","follow"]"#]);
+    setup(dir, "b = { run = ['console', 'alerts'] }").unwrap();
+    assert_eq!(allowed("hosts/b/console"), r#"["read","follow","users"]"#);
+}
+
+#[test]
+fn a_site_is_closed_unless_it_is_chosen_to_be_public_or_was_public_before_the_upgrade() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let site = "b = { run = ['console', 'alerts'] }\n\
+                [console]\nsign_in = true\npublic_url = 'https://homes.example'\n";
+    let is_public = |keys: &str| {
+        setup(dir, &format!("{site}{keys}")).unwrap();
+        !generated(dir, "hosts/b/console/platbook.toml").contains(r#"members = ["invited"]"#)
+    };
+    let as_earlier_release = || {
+        let record = generated(dir, "state/record.json").replace("inherits_public_site", "unknown");
+        fs::write(dir.join("site/state/record.json"), record).unwrap();
+    };
+    assert!(!is_public(""));
+    assert!(generated(dir, "admin.toml").contains("[console.invite]"));
+    as_earlier_release();
+    assert!(!is_public(""), "a closed site stays closed");
+    assert!(is_public("public_site = true"));
+    as_earlier_release();
+    assert!(is_public("") && is_public(""), "a public site stays public");
+    assert!(is_public("public_site = true"));
+    assert!(!is_public(""), "removing the key closes the site");
+}
+
+#[test]
 fn an_invalid_description_is_explained_and_nothing_is_written() {
     let dir = tempfile::tempdir().unwrap();
     for (more, expected) in [
@@ -243,6 +282,12 @@ fn an_invalid_description_is_explained_and_nothing_is_written() {
         ("b = { run = ['backup'] }\nc = { run = ['backup'] }\n[backup]\nto = '/b'", "s3://"),
         ("b = { run = ['search'] }\n[search]\nspeed = 1", "unknown key `search.speed`"),
         ("[ruoter]", "ruoter"),
+        ("b = { run = ['console'] }\n[console]\npublic_site = true", "needs `sign_in`"),
+        (
+            "b = { run = ['console', 'alerts'] }\n\
+             [access.certificates.'spiffe://platbook/platbook/client/console']\nallow = ['write']",
+            "add \"users\"",
+        ),
         ("[search]", "no host runs search"),
         ("[router]\ninsecure = true", "remove `insecure`"),
         ("[node]\ndata = '/a b'", "invalid directory"),

@@ -157,6 +157,8 @@ def check_feeds_wait(values: str) -> None:
             host = f"platbook-{name}.default.svc"
             assert host in certificate(documents, pods[name])["dnsNames"], choice
             urls.append(f"https://{host}:{named(documents, 'Service', f'platbook-{name}')['spec']['ports'][0]['port']}")
+            # `forget` finds the backup in both pods.
+            assert {"name": "PLATBOOK_BACKUP", "value": "s3://bucket/backup"} in pods[name]["containers"][0]["env"]
         for feed in ("ingest", "pull"):
             assert {"name": "PLATBOOK_WAIT_FOR", "value": ",".join(urls)} in pods[feed]["containers"][0]["env"], feed
 

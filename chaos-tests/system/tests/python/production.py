@@ -77,11 +77,11 @@ def check_sql() -> None:
     shell("site/restart.sh --changed sql")
     assert query("follow") == [(750000,)]
     try:
-        query("read")
+        query("ingest")
     except psycopg.OperationalError as error:
-        assert "follow" in str(error), error
+        assert "permission" in str(error), error
     else:
-        raise AssertionError("the tables include hidden listings, so they need `follow`")
+        raise AssertionError("a token that only writes can query the tables")
 
 
 def check_bundle() -> None:
@@ -100,8 +100,8 @@ def redeem_link() -> None:
 
 
 def check_permissions() -> None:
-    assert "A1" in expect(200, CONSOLE, "GET /api/search?zip=98103")
-    expect(200, CONSOLE, "GET /api/opportunities")
+    assert "A1" in expect(200, CONSOLE, "GET /api/search?zip=98103", life.ADMIN)
+    expect(200, CONSOLE, "GET /api/opportunities", life.ADMIN)
     expect(202, CONSOLE, "POST /auth/link", body={"email": "user@example.com"})
     eventually(redeem_link)
     assert '"/v1/sign-ins"' in systemd.log(f"{NET}2", "alerts"), "sign-ins are audited"
@@ -109,12 +109,14 @@ def check_permissions() -> None:
     for log in DIR.glob("*.log"):
         refused = [line for line in log.read_text().splitlines() if '"refused"' in line]
         assert not refused, f"a service lacks a permission: {log.name}: {refused[:3]}"
+    expect(401, CONSOLE, "GET /api/search?zip=98103")
     expect(401, ROUTER, "GET /v1/listings/A1")
     for holder in [*(key.parent for key in DIR.glob("site/hosts/*/*/tls.key")), DIR / "site/prometheus"]:
         expect(403, ROUTER, "GET /v1/quarantine", str(holder))
-        if holder.name != "ingest":
+        # The console writes on behalf of the keys for loading.
+        if holder.name not in ("ingest", "console"):
             expect(403, ROUTER, "PUT /v1/listings/A1", str(holder), body=LISTING)
-            expect(200 if holder.name == "console" else 403, ALERTS, "GET /v1/users/a/searches", str(holder))
+        expect(200 if holder.name == "console" else 403, ALERTS, "GET /v1/users/a/searches", str(holder))
 
 
 def check_revocation() -> None:
@@ -137,7 +139,7 @@ def check_revocation() -> None:
         expect(200, f"{NET}3:8081", "GET /metrics", "site/prometheus")
         assert "certificates renewed" in log
         shell(f"echo '{json.dumps(LISTING | {'ListingKey': 'A2'})}' >2.json; platbook put 2.json")
-        assert "A2" in expect(200, CONSOLE, "GET /api/search?zip=98103")
+        assert "A2" in expect(200, CONSOLE, "GET /api/search?zip=98103", life.ADMIN)
 
     eventually(has_recovered)
     eventually(partial(shell, "platbook doctor"))

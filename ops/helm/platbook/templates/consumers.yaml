@@ -1,6 +1,9 @@
 {{- /* Consumers whose replicas share the work: ingesters through the queue, and the warehouse and
 the backup through a consumer group. */}}
 {{- $parts := list }}
+{{- /* These variables let commands such as `forget` find the copies after `kubectl exec`. */}}
+{{- $backupEnv := list }}
+{{- with .Values.backup.to }}{{ $backupEnv = list (dict "name" "PLATBOOK_BACKUP" "value" .) }}{{ end }}
 {{- with .Values.ingesters.queueUrl }}
 {{- $args := list "ingest" "--listen" "[::]:9091" "--queue-url" . }}
 {{- if $.Values.ingesters.trackHistory }}{{ $args = append $args "--track-history" }}{{ end }}
@@ -13,16 +16,17 @@ the backup through a consumer group. */}}
 {{- with $.Values.warehouse.derivedRetentionHours }}
 {{- $args = concat $args (list "--derived-retention-hours" (toString (int .))) }}
 {{- end }}
-{{- $part := dict "component" "warehouse" "values" $.Values.warehouse "port" 8084 "args" $args }}
+{{- $env := append $backupEnv (dict "name" "PLATBOOK_WAREHOUSE" "value" .) }}
+{{- $part := dict "component" "warehouse" "values" $.Values.warehouse "port" 8084 "args" $args "env" (toYaml $env) }}
 {{- $parts = append $parts (set $part "exclusive" (le (int $.Values.warehouse.replicas) 1)) }}
 {{- end }}
 
 {{- with .Values.backup.to }}
 {{- $backup := $.Values.backup }}
 {{- $args := list "backup" "--listen" "[::]:8085" "--to" . }}
-{{- $env := "" }}
+{{- $env := toYaml $backupEnv }}
 {{- if $backup.group }}
-{{- $env = "- {name: PLATBOOK_BACKUP_MEMBER, valueFrom: {fieldRef: {fieldPath: metadata.name}}}" }}
+{{- $env = print $env "\n- {name: PLATBOOK_BACKUP_MEMBER, valueFrom: {fieldRef: {fieldPath: metadata.name}}}" }}
 {{- $args = concat $args (list "--group" $backup.group) }}
 {{- else if gt (int $backup.replicas) 1 }}
 {{- fail "backup.replicas above 1 requires backup.group; without it, the replicas stop each other" }}

@@ -89,6 +89,7 @@ fn client_configuration(installation: &Installation) -> Result<Table> {
         (Service::Warehouse, ["warehouse", "warehouse"]),
         (Service::Warehouse, ["sql", "warehouse"]),
         (Service::Backup, ["backup", "from"]),
+        (Service::Backup, ["warehouse", "backup"]),
     ];
     for (service, key) in CALLED.into_iter().chain(others) {
         if let Some(place) = installation.place(service) {

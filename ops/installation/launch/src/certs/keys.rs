@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use platbook_tls::Role;
 
 use super::authority::Authority;
-use super::{LEAF_DAYS, files, leaf, now};
+use super::{Holder, LEAF_DAYS, Scope, files, leaf, now};
 
 /// A tmpfs that keeps keys off the disk. The system temporary directory is the fallback.
 const MEMORY: &str = "/dev/shm";
@@ -59,9 +59,14 @@ impl Keys {
     pub fn issue(&self) -> anyhow::Result<()> {
         let newest = self.authorities.last().expect("there is always at least one CA");
         for (role, name) in self.processes() {
-            let mut pem = leaf::issue(newest, role, &name, &[], (now(), LEAF_DAYS))?;
+            let holder = if role == Role::Client {
+                Holder::client(&name, Scope::of_names(["read", "ingest", "follow"]))
+            } else {
+                Holder::of_role(role, &name)
+            };
+            let mut pem = leaf::issue(newest, &holder, &[], (now(), LEAF_DAYS))?;
             pem.authorities = self.bundle().into_bytes();
-            files::save(&self.path().join(name), &pem)?;
+            files::save(&self.path().join(&name), &pem)?;
         }
         Ok(())
     }

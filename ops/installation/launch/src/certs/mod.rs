@@ -1,8 +1,8 @@
 //! `platbook certs`: a file-based certificate authority (CA) for clusters without their own PKI.
 //!
 //! [`authority`] holds the signing key and [`leaf`] issues certificates, whose SPIFFE IDs encode
-//! the holder's role. [`files`] writes them, [`show`] inspects them, and [`keys`]
-//! provisions a complete local cluster.
+//! the holder's role. A client's certificate also states its [`scope`]. [`files`] writes them,
+//! [`show`] inspects them, and [`keys`] provisions a complete local cluster.
 
 mod authority;
 pub(crate) mod files;
@@ -10,22 +10,25 @@ mod keys;
 mod leaf;
 mod provisioner;
 mod renewal;
+mod scope;
 mod show;
 
 use std::path::PathBuf;
 
+use anyhow::ensure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use platbook_program::output;
-use platbook_program::screen::Screen;
+use platbook_program::{output, private};
 use platbook_server::access::{OWN_AUDIENCE, OWN_ISSUER, crypto};
-use platbook_server::{Clock, Grant};
+use platbook_server::{Clock, Grant, Permission};
 use platbook_tls::{Pem, Role};
 
 use self::authority::Authority;
 pub use self::keys::Keys;
+pub(crate) use self::leaf::Holder;
 pub(crate) use self::provisioner::{Provisioner, ProvisionerArgs};
 use self::renewal::Bundle;
+pub(crate) use self::scope::Scope;
 
 /// The lifetime of a CA certificate.
 const AUTHORITY_DAYS: u32 = 3_650;
@@ -48,7 +51,7 @@ enum CertsAction {
     Issue(IssueArgs),
     /// Issue a bearer token
     Token(TokenArgs),
-    /// Show the identity, host names, expiry and revocation ID of certificates or tokens
+    /// Show the identity, hosts, permissions, expiry and revocation ID of certificates or tokens
     Show(ShowArgs),
 }
 
@@ -91,6 +94,10 @@ struct IssueArgs {
     /// [default: those of the certificate being renewed]
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',', num_args = 1..)]
     hosts: Vec<String>,
+    /// Permissions of a client: browse, read, private, ingest, write, follow, operate or users
+    /// [default: those of the certificate being renewed, or browse]
+    #[arg(long, value_name = "PERMISSION", value_delimiter = ',')]
+    allow: Vec<Grant>,
     /// Validity period in days
     #[arg(long, value_name = "DAYS", default_value_t = LEAF_DAYS)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=AUTHORITY_DAYS as i64))]
@@ -106,8 +113,8 @@ struct TokenArgs {
     /// CA directory
     #[arg(long, value_name = "DIR")]
     ca: PathBuf,
-    /// Permissions to grant: read, ingest, follow, operate, account, users, or write, which
-    /// includes ingest and users
+    /// Permissions to grant: browse, read, private, ingest, write, follow, operate, account or
+    /// users
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true)]
     allow: Vec<Grant>,
     /// Validity period in hours
@@ -130,6 +137,8 @@ struct ShowArgs {
 /// Runs `platbook certs`.
 pub fn run(args: CertsArgs) -> anyhow::Result<()> {
     let now = now();
+    // Other users may need the certificates. Every key is created with a private mode.
+    private::allow_public_files();
     match args.action {
         CertsAction::Init(args) => init(&args, now),
         CertsAction::Issue(args) => issue(&args, now),
@@ -162,18 +171,33 @@ fn init(args: &InitArgs, now: u64) -> anyhow::Result<()> {
 }
 
 fn issue(args: &IssueArgs, now: u64) -> anyhow::Result<()> {
+    let role = args.role;
+    ensure!(
+        role == Role::Client || args.allow.is_empty(),
+        "--allow is only for the role client; the permissions of the role {role} are fixed"
+    );
     let authority = Authority::open(&args.ca, args.passphrase.read()?.as_deref())?;
-    let hosts = match &args.out {
-        Some(out) if args.hosts.is_empty() => {
-            renewal::hosts(out, &format!("/platbook/{}/{}", args.role, args.name))?
-        }
-        Some(_) | None => args.hosts.clone(),
+    // With every option stated, even a damaged certificate can be replaced.
+    let inherits = args.hosts.is_empty() || (role == Role::Client && args.allow.is_empty());
+    let previous = match args.out.as_ref().filter(|_| inherits) {
+        Some(out) => renewal::previous(out, &format!("/platbook/{role}/{}", args.name))?,
+        None => None,
     };
-    let mut pem = leaf::issue(&authority, args.role, &args.name, &hosts, (now, args.days))?;
-    let id = authority.id_of(args.role, &args.name);
-    if args.role == Role::Client {
-        Screen::new().say(&permissions_warning(&id));
-    }
+    let scope = (role == Role::Client).then(|| match &previous {
+        _ if !args.allow.is_empty() => Scope::of_grants(&args.allow),
+        Some(previous) => Scope::of_client(previous),
+        None => Scope::of_grants(&[Permission::Browse]),
+    });
+    let allowed = scope.as_ref().map(|scope| match scope::names(scope.as_str()).join(",") {
+        names if names.is_empty() => ", allows nothing".to_string(),
+        names => format!(", allows {names}"),
+    });
+    let hosts = match &previous {
+        Some(previous) if args.hosts.is_empty() => &previous.hosts,
+        Some(_) | None => &args.hosts,
+    };
+    let holder = Holder { role, name: &args.name, scope };
+    let mut pem = leaf::issue(&authority, &holder, hosts, (now, args.days))?;
     let Some(out) = &args.out else {
         let name = format!("platbook-{}-{}", args.role, args.name);
         return output::text(&secret(&name, &pem));
@@ -187,18 +211,9 @@ fn issue(args: &IssueArgs, now: u64) -> anyhow::Result<()> {
         Bundle::Replaced => "; ca.crt was replaced, so the previous CA is no longer trusted",
     };
     files::save(out, &pem)?;
-    output::line(&format!("{}  {id}, {} days{note}", out.display(), args.days))
-}
-
-/// Says what a `client` certificate allows, which is more than a person or a reporting tool needs.
-fn permissions_warning(id: &str) -> String {
-    format!(
-        "warning: a client certificate can write and delete listings and act for every user.\n\
-         To let it only read, add this to the access file of every server:\n\
-         \x20 [certificates.\"{id}\"]\n\
-         \x20 allow = [\"read\", \"follow\"]\n\
-         In site.toml, the table is [access.certificates.\"{id}\"]."
-    )
+    let id = authority.id_of(role, &args.name);
+    let allowed = allowed.unwrap_or_default();
+    output::line(&format!("{}  {id}, {} days{allowed}{note}", out.display(), args.days))
 }
 
 /// Renders a Secret manifest. The name is normalized because Kubernetes allows only lowercase
@@ -218,8 +233,6 @@ fn secret(name: &str, pem: &Pem) -> String {
 
 fn token(args: &TokenArgs, now: u64) -> anyhow::Result<()> {
     let authority = Authority::open(&args.ca, args.passphrase.read()?.as_deref())?;
-    let scope: Vec<String> =
-        args.allow.iter().map(|allowed| format!("platbook:{}", allowed.as_str())).collect();
     let claims = serde_json::json!({
         "iss": OWN_ISSUER,
         "aud": OWN_AUDIENCE,
@@ -228,7 +241,7 @@ fn token(args: &TokenArgs, now: u64) -> anyhow::Result<()> {
         "jti": format!("{:032x}", rand::random::<u128>()),
         "iat": now,
         "exp": now + u64::from(args.hours) * 3_600,
-        "scope": scope.join(" "),
+        "scope": Scope::of_grants(&args.allow).as_str(),
     });
     output::line(&crypto::sign(authority.key_der(), &authority.key_id()?, &claims)?)
 }
@@ -254,7 +267,7 @@ impl Temporary {
 
     /// Issues a certificate and key for a local process.
     pub fn issue(&self, role: Role, name: &str) -> anyhow::Result<Pem> {
-        leaf::issue(&self.authority, role, name, &[], (self.now, LEAF_DAYS))
+        leaf::issue(&self.authority, &Holder::of_role(role, name), &[], (self.now, LEAF_DAYS))
     }
 
     /// Returns the CA certificate in PEM format.

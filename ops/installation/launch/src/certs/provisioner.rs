@@ -9,7 +9,7 @@ use platbook_server::access::RevocationId;
 use platbook_tls::{Certificate, Identity, IdentityUsage, Pem, Role, Source};
 
 use super::authority::Authority;
-use super::{AUTHORITY_DAYS, PassphraseArgs, files, leaf, now};
+use super::{AUTHORITY_DAYS, Holder, PassphraseArgs, Scope, files, leaf, now};
 
 const DEFAULT_DAYS: u32 = 90;
 
@@ -77,18 +77,17 @@ impl Provisioner {
     pub(crate) fn provide(
         &mut self,
         dir: &Path,
-        role: Role,
-        name: &str,
+        holder: &Holder<'_>,
         hosts: &[String],
     ) -> Result<()> {
-        let id = self.id_of(role, name);
-        if !self.renews_all && self.valid(dir).is_some_and(|old| self.is_current(&old, &id, hosts))
+        if !self.renews_all
+            && self.valid(dir).is_some_and(|old| self.is_current(&old, holder, hosts))
         {
             self.kept += 1;
             return Ok(());
         }
         self.issued += 1;
-        files::save(dir, &leaf::issue(&self.authority, role, name, hosts, (self.now, self.days))?)
+        files::save(dir, &leaf::issue(&self.authority, holder, hosts, (self.now, self.days))?)
     }
 
     /// Returns the certificate in `dir` if a server would load it, and it trusts the same CAs.
@@ -101,11 +100,12 @@ impl Provisioner {
         chain.into_iter().next()
     }
 
-    fn is_current(&self, old: &Certificate, id: &str, hosts: &[String]) -> bool {
+    fn is_current(&self, old: &Certificate, holder: &Holder<'_>, hosts: &[String]) -> bool {
         let wanted: BTreeSet<&str> =
             hosts.iter().map(String::as_str).chain(leaf::LOOPBACK_HOSTS).collect();
         let named: BTreeSet<&str> = old.hosts.iter().map(String::as_str).collect();
-        old.ids == [id]
+        old.ids == [self.id_of(holder.role, holder.name)]
+            && old.scope.as_deref() == holder.scope.as_ref().map(Scope::as_str)
             && named == wanted
             && self.now < old.begins + old.ends.saturating_sub(old.begins) / 3
             && !self.revoked.contains(&RevocationId::of_certificate(old))
@@ -123,7 +123,7 @@ mod tests {
         let mut ca = Provisioner::open(&dir.path().join("ca"), &args, Vec::new()).unwrap();
         for (days, issued) in [(0, 1), (29, 1), (2, 2)] {
             ca.now += days * 24 * 3_600;
-            ca.provide(dir.path(), Role::Client, "a", &[]).unwrap();
+            ca.provide(dir.path(), &Holder::of_role(Role::Client, "a"), &[]).unwrap();
             assert_eq!(ca.issued, issued);
         }
     }

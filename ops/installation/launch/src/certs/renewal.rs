@@ -1,4 +1,4 @@
-//! Carries the host names and trusted CAs of an output directory over to a new certificate.
+//! Carries the contents of an output directory over to a new certificate.
 
 use std::path::Path;
 
@@ -7,13 +7,12 @@ use platbook_tls::Certificate;
 
 use super::files;
 
-/// Returns the host names of the certificate in `dir` if it belongs to the same holder, whose
-/// SPIFFE ID ends with `id_suffix`. The trust domain may change with the CA.
-pub(super) fn hosts(dir: &Path, id_suffix: &str) -> anyhow::Result<Vec<String>> {
+/// Returns the certificate in `dir` if it belongs to the same holder, whose SPIFFE ID ends
+/// with `id_suffix`. The trust domain may change with the CA.
+pub(super) fn previous(dir: &Path, id_suffix: &str) -> anyhow::Result<Option<Certificate>> {
     let (_, chain) = read(&dir.join("tls.crt"))?;
     let leaf = chain.into_iter().next();
-    let leaf = leaf.filter(|leaf| leaf.ids.iter().any(|id| id.ends_with(id_suffix)));
-    Ok(leaf.map(|leaf| leaf.hosts).unwrap_or_default())
+    Ok(leaf.filter(|leaf| leaf.ids.iter().any(|id| id.ends_with(id_suffix))))
 }
 
 /// Decides whether to keep the CA bundle in `dir`. It is kept if it trusts the `issuer` (a

@@ -8,16 +8,18 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use platbook_program::output::{self, Format};
 use platbook_program::table::{self, Column, number, text};
 use platbook_server::access::RevocationId;
-use platbook_tls::Certificate;
+use platbook_tls::{Certificate, Role};
 use serde_json::{Value, json};
 
 use super::files;
+use super::scope::{self, Scope};
 
 const SECONDS_PER_DAY: i64 = 24 * 3_600;
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [Column; 7] = [
     text("FILE", 32),
     text("ID", 40),
     text("HOSTS", 40),
+    text("PERMISSIONS", 32),
     number("DAYS", 6),
     text("PRINT", 16),
     text("REVOCATION", 18),
@@ -47,7 +49,15 @@ pub(super) fn run(paths: &[PathBuf], format: Format, now: u64) -> anyhow::Result
         Format::Table => {
             output::line(&table::head(&COLUMNS))?;
             found.iter().try_for_each(|row| {
-                let cells = ["file", "id", "hosts", "days_left", "fingerprint", "revocation_id"];
+                let cells = [
+                    "file",
+                    "id",
+                    "hosts",
+                    "permissions",
+                    "days_left",
+                    "fingerprint",
+                    "revocation_id",
+                ];
                 let cells = cells.map(|name| match &row[name] {
                     Value::Array(many) => {
                         many.iter().map(table::shown).collect::<Vec<_>>().join(" ")
@@ -72,10 +82,18 @@ fn files_of(path: &Path) -> Vec<PathBuf> {
 
 fn row(file: &Path, certificate: &Certificate, now: u64) -> Value {
     let Certificate { fingerprint, ids, hosts, begins, ends, .. } = certificate;
+    let scope = Scope::of_client(certificate);
+    // The access file can replace these.
+    let permissions = match ids.first().and_then(|id| Role::of_id(id)) {
+        Some(Role::Client) => scope::names(scope.as_str()),
+        Some(Role::Operator) => vec!["all"],
+        Some(Role::Node | Role::Router) | None => Vec::new(),
+    };
     json!({
         "file": file.display().to_string(),
         "id": ids.first(),
         "hosts": hosts,
+        "permissions": permissions,
         "begins": begins,
         "ends": ends,
         "days_left": (ends.cast_signed() - now.cast_signed()).div_euclid(SECONDS_PER_DAY),
@@ -88,6 +106,9 @@ fn row(file: &Path, certificate: &Certificate, now: u64) -> Value {
 struct Claims {
     sub: Option<String>,
     exp: f64,
+    /// Other issuers may use a list.
+    #[serde(default)]
+    scope: Value,
 }
 
 /// Describes a JWT without verifying it. Returns `None` for any other text.
@@ -101,6 +122,7 @@ fn token_row(file: &Path, token: &str, now: u64) -> Option<Value> {
     Some(json!({
         "file": file.display().to_string(),
         "id": claims.sub,
+        "permissions": claims.scope.as_str().map(scope::names),
         "ends": ends,
         "days_left": ends.saturating_sub(now.cast_signed()).div_euclid(SECONDS_PER_DAY),
         "revocation_id": RevocationId::of_token(token).to_string(),

@@ -78,8 +78,9 @@ fn administrator(server: &Server, host: &OneHost, description: &Table) -> Table 
 fn renew(server: &Server) -> Result<Credentials> {
     let mut credentials = Credentials::open(&server.installation.dir.join("ca"))?;
     let run = server.installation.dir.join("run");
+    let host = OneHost::new(&describe(server))?;
     for process in &server.processes {
-        credentials.provide(&run.join(&process.name), process.service)?;
+        credentials.provide(&run.join(&process.name), &host, process.service)?;
     }
     credentials.provide_administrator(&run.join("admin"))?;
     Ok(credentials)

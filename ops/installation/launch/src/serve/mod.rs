@@ -170,7 +170,8 @@ async fn while_serving(server: &Server) {
         invitation::print(server),
         trials::report_certificate(server),
         upgrade::finish(server),
-        // This one never ends.
+        // These never end.
+        upgrade::keep_expiring_copies(server),
         generated::keep_renewing(server),
     );
 }

@@ -65,7 +65,8 @@ pub(super) struct Settings {
     /// Make the member with this address an administrator; repeatable
     #[arg(long, value_name = "EMAIL", value_delimiter = ',')]
     pub(super) administrator: Vec<String>,
-    /// Email relay, such as `smtps://USER:PASSWORD@HOST` [default: files in the data directory]
+    /// Email relay, such as `smtps://HOST`. Other users can see a command line, so give a URL with
+    /// a password in the variable [default: files in the data directory]
     #[arg(long, value_name = "URL", env = "PLATBOOK_SERVE_SMTP")]
     #[arg(hide_env_values = true, hide_default_value = true)]
     pub(super) smtp: Option<String>,

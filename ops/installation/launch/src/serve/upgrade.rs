@@ -6,11 +6,12 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use platbook_program::output;
 use platbook_protocol::level::Level;
+use platbook_server::Clock;
 use serde::{Deserialize, Serialize};
 
 use super::directory;
@@ -25,6 +26,11 @@ const STEPS: [&[&str]; 2] = [
     &["warehouse", "rebuild"],
     &["cluster", "republish", "--all"],
 ];
+/// The directory with the copies of the alerts database.
+const COPIES: &str = "rollback";
+/// A copy has the accounts and emails that were deleted since, so it must not last for ever.
+const COPY_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// A step can cost as much as a reload.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
@@ -99,7 +105,7 @@ fn keep_users(dir: &Path, previous: &str, release: &str) -> Result<()> {
     if !database.try_exists()? {
         return Ok(());
     }
-    let copies = dir.join("rollback");
+    let copies = dir.join(COPIES);
     let path = |release: &str| copies.join(format!("alerts-{release}.redb"));
     fs::create_dir_all(&copies)?;
     fs::copy(database, path(previous))?;
@@ -112,6 +118,32 @@ fn keep_users(dir: &Path, previous: &str, release: &str) -> Result<()> {
         }
     }
     Ok(File::open(copies)?.sync_all()?)
+}
+
+/// Deletes each copy of the alerts database once it has expired, until the future is dropped.
+pub(super) async fn keep_expiring_copies(server: &Server) {
+    loop {
+        let now = Duration::from_millis(Clock::system().wall().0);
+        if let Err(error) = expire_copies(&server.installation.dir, now) {
+            tracing::warn!(error = format!("{error:#}"), "cannot delete the copy for a rollback");
+        }
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
+/// `now` is the time since the Unix epoch.
+fn expire_copies(dir: &Path, now: Duration) -> Result<()> {
+    let copies = dir.join(COPIES);
+    if !copies.try_exists()? {
+        return Ok(());
+    }
+    for entry in fs::read_dir(copies)? {
+        let entry = entry?;
+        if entry.metadata()?.modified()? + COPY_LIFETIME < UNIX_EPOCH + now {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// Does the remaining steps while the server serves.
@@ -163,6 +195,19 @@ mod tests {
         assert_eq!(after_restart(earlier, false), None);
         // A restore brings the record into a directory without a store.
         assert_eq!(after_restart(earlier, true), None);
+    }
+
+    #[test]
+    fn the_database_of_the_previous_release_is_deleted_after_thirty_days() {
+        let dir = tempfile::tempdir().unwrap();
+        expire_copies(dir.path(), COPY_LIFETIME).unwrap();
+        fs::create_dir(dir.path().join(COPIES)).unwrap();
+        let copy = dir.path().join("rollback/alerts-1.redb");
+        File::create(&copy).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        for (days, is_kept) in [(29, true), (31, false)] {
+            expire_copies(dir.path(), Duration::from_secs(days * 24 * 60 * 60)).unwrap();
+            assert_eq!(copy.exists(), is_kept);
+        }
     }
 
     #[test]

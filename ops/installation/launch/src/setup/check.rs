@@ -10,12 +10,13 @@ use tempfile::NamedTempFile;
 use toml::Table;
 
 use super::site::Site;
-use super::{RESTORE, config};
+use super::{RESTORE, config, permissions};
 use crate::certs::Temporary;
 
 /// Fails if a server would reject the access file or a key of its configuration.
 pub(super) fn files(site: &Site) -> Result<()> {
     access(&site.access).context("in [access]")?;
+    permissions::check_console(site).context("in [access]")?;
     let mut processes = site.processes();
     processes.dedup_by_key(|(service, _)| *service);
     for (service, host) in processes {

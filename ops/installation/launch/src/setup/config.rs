@@ -254,11 +254,14 @@ pub(super) fn administrator(site: &Site, tls: &str) -> Table {
         (Service::Warehouse, ["warehouse", "at"]),
         (Service::Warehouse, ["sql", "at"]),
         (Service::Backup, ["backup", "from"]),
-        (Service::Backup, ["warehouse", "backup"]),
     ] {
         if let Some(bucket) = site.text(service, "to").filter(|to| is_bucket(to)) {
             set(&mut file, &path, bucket);
         }
+    }
+    // `warehouse forget` must fail if it cannot reach the backup, so even a directory is named.
+    if let Some(location) = site.text(Service::Backup, "to") {
+        set(&mut file, &["warehouse", "backup"], location);
     }
     for key in ["brokers", "topic", "format"] {
         if let Some(value) = site.text(Service::Kafka, key) {

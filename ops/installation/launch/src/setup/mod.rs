@@ -4,9 +4,10 @@
 //! validates them before anything is written. Later runs keep the CA, the certificates, the
 //! console's session key and the [`state`], from which [`formation`] decides who may form a
 //! cluster. The command contacts no host; the [`scripts`] do. An installation can also begin with
-//! the [`adoption`] of a single server.
+//! the [`adoption`] of a single server. [`audience`] decides who may browse its site.
 
 mod adoption;
+mod audience;
 mod check;
 mod config;
 mod formation;
@@ -28,7 +29,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use platbook_installation::Service;
-use platbook_program::output;
+use platbook_program::{output, private};
 use platbook_tls::Role;
 use toml::{Table, Value};
 
@@ -39,7 +40,7 @@ use self::formation::Request;
 pub(crate) use self::one_host::{Credentials, HOST, OneHost};
 use self::site::Site;
 use self::state::State;
-use crate::certs::{Provisioner, ProvisionerArgs, files};
+use crate::certs::{Holder, Provisioner, ProvisionerArgs, files};
 
 const HEADER: &str = "# Generated. Change the description of the hosts instead of this file.\n";
 /// The command, table and identity of a restore.
@@ -107,7 +108,10 @@ fn open(args: &SetupArgs) -> Result<(String, Site, PathBuf, State)> {
 
 /// Runs `platbook setup`.
 pub fn run(args: &SetupArgs) -> Result<()> {
-    let (text, site, out, mut state) = open(args)?;
+    // Prometheus and deployment tools read some of these files. Each is created with its own mode.
+    private::allow_public_files();
+    let (text, mut site, out, mut state) = open(args)?;
+    let inherits_public_site = audience::decide(&mut site, state.previous.as_ref(), &out)?;
     let previous = state.previous.as_ref().map(|record| record.formation.clone());
     let formation = formation::decide(previous.as_ref(), state.progress, &request(&site, args))?;
     let revoked = site.access.get("revoked").and_then(|revoked| revoked.get("ids")).cloned();
@@ -115,7 +119,7 @@ pub fn run(args: &SetupArgs) -> Result<()> {
     let mut ca = Provisioner::open(&out.join("ca"), &args.certificates, revoked)?;
     scripts::disable(&out)?;
     state.follow_move(&formation)?;
-    state.write(&site, &formation)?;
+    state.write(&site, &formation, inherits_public_site)?;
     let shared = Shared {
         session_key: session_key(&out.join("ca/session.key"))?,
         may_form: formation.may_form,
@@ -128,15 +132,21 @@ pub fn run(args: &SetupArgs) -> Result<()> {
     }
     prune::removed_processes(&site, &out)?;
     let admin = out.join("admin");
-    ca.provide(&admin, Role::Operator, "admin", &[])?;
+    ca.provide(&admin, &Holder::of_role(Role::Operator, "admin"), &[])?;
     let admin = admin.to_str().context("the path of --out is not UTF-8")?;
     write_toml(&out, "admin.toml", &config::administrator(&site, admin))?;
     let prometheus = out.join("prometheus");
-    ca.provide(&prometheus, Role::Client, permissions::holder("metrics"), &[])?;
+    ca.provide(&prometheus, &permissions::client(&site, "metrics"), &[])?;
     write(&prometheus, "prometheus.yml", &config::prometheus(&site), 0o644)?;
     write(&prometheus, "alarms.yml", &platbook_health::alarms_file(), 0o644)?;
     scripts::write_all(&site, &out)?;
     warn(&site, &args.file, &text)?;
+    if inherits_public_site {
+        output::line(
+            "Note: anyone can still browse and sign up. In [console], set `members` to close the \
+             site, or `public_site = true` to confirm that.",
+        )?;
+    }
     if previous.is_some_and(|it| it.may_form) && !formation.may_form && !state.progress.has_formed {
         output::line(
             "Warning: the nodes now only join an existing cluster. If it has never been started, \
@@ -177,9 +187,6 @@ fn warn(site: &Site, file: &Path, text: &str) -> Result<()> {
             "Warning: the history may be lost with its host; in [warehouse], set `to` to a bucket, \
              or to a network file system with `off_host = true`.",
         )?;
-    }
-    if site.has_sign_in() && !site.has_members() {
-        output::line("Note: anyone can browse and sign up, unless [console] has `members`.")?;
     }
     let is_shared = fs::metadata(file)?.mode() & 0o044 != 0;
     if is_shared && let Some(key) = secrets::find(&Value::Table(text.parse()?)) {
@@ -234,9 +241,8 @@ fn write_host(
     let mut names = vec![name.to_string()];
     names.extend_from_slice(&host.aliases);
     for &service in &host.run {
-        let (role, holder) = permissions::identity(service, name);
         let own = dir.join(service.name());
-        ca.provide(&own, role, holder, &names)?;
+        ca.provide(&own, &permissions::of_process(site, service, name), &names)?;
         let mut file = config::process(site, service, name, &shared.session_key);
         if service == Service::Node {
             if has_moved {
@@ -250,7 +256,7 @@ fn write_host(
         write(dir, &format!("platbook-{service}.service"), &unit, 0o644)?;
     }
     if site.restoring_host() == Some(name) {
-        ca.provide(&dir.join(RESTORE), Role::Client, permissions::holder(RESTORE), &[])?;
+        ca.provide(&dir.join(RESTORE), &permissions::client(site, RESTORE), &[])?;
         write_toml(&dir.join(RESTORE), "platbook.toml", &config::restore(site, name))?;
     }
     write_toml(dir, "access.toml", &config::access(site, |client| ca.id_of(Role::Client, client)))?;

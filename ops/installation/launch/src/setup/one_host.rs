@@ -13,7 +13,7 @@ use toml::Table;
 use super::config::{self, set};
 use super::site::Site;
 use super::{check, permissions, session_key, state};
-use crate::certs::{Provisioner, ProvisionerArgs};
+use crate::certs::{Holder, Provisioner, ProvisionerArgs};
 
 /// The name of the only host.
 pub(crate) const HOST: &str = "127.0.0.1";
@@ -81,13 +81,12 @@ impl Credentials {
     }
 
     /// Ensures that `dir` has a current certificate for the service.
-    pub(crate) fn provide(&mut self, dir: &Path, service: Service) -> Result<()> {
-        let (role, holder) = permissions::identity(service, HOST);
-        self.ca.provide(dir, role, holder, &[])
+    pub(crate) fn provide(&mut self, dir: &Path, host: &OneHost, service: Service) -> Result<()> {
+        self.ca.provide(dir, &permissions::of_process(&host.0, service, HOST), &[])
     }
 
     /// Ensures that `dir` has a current certificate for the administrator.
     pub(crate) fn provide_administrator(&mut self, dir: &Path) -> Result<()> {
-        self.ca.provide(dir, Role::Operator, "admin", &[])
+        self.ca.provide(dir, &Holder::of_role(Role::Operator, "admin"), &[])
     }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, ensure};
 use platbook_installation::Service;
 use platbook_tls::Role;
 
 use super::RESTORE;
 use super::site::Site;
+use crate::certs::{Holder, Scope};
 
 /// The chart's `files/permissions.json` is a link to this file.
 const TABLE: &str = include_str!("permissions.json");
@@ -15,8 +17,8 @@ type Permissions = BTreeMap<&'static str, Vec<&'static str>>;
 
 /// Returns the permissions by the name in the certificate.
 ///
-/// Services that no host runs are listed too. Without an entry, the certificate of a service that
-/// was removed would gain every permission of the `client` role.
+/// Services that no host runs are listed too. Without an entry, a certificate from an earlier
+/// release could read, write and follow.
 pub(super) fn of_site(site: &Site) -> Permissions {
     let mut all: Permissions = serde_json::from_str(TABLE).expect("a test parses the table");
     if site.restore.is_none() {
@@ -42,18 +44,41 @@ pub(super) fn of_site(site: &Site) -> Permissions {
     all.into_iter().map(|(identity, allow)| (holder(identity), allow)).collect()
 }
 
-/// Returns the role and the name in the certificate of a process. The replicas of a service have
-/// their own keys but one identity, which owns their consumer group.
-pub(super) fn identity(service: Service, host: &str) -> (Role, &str) {
+/// Fails if the description's own entry for the console relies on `write` to reach the accounts.
+pub(super) fn check_console(site: &Site) -> Result<()> {
+    let name = Service::Console.name();
+    let needs_users = of_site(site)[name].contains(&"users");
+    let entries = site.access.get("certificates").and_then(toml::Value::as_table);
+    for (id, entry) in entries.into_iter().flatten() {
+        let allow = entry.get("allow").and_then(toml::Value::as_array);
+        let has = |name: &str| allow.is_some_and(|all| all.contains(&name.into()));
+        let is_console = id.ends_with(&format!("/platbook/client/{name}"));
+        ensure!(
+            !(is_console && needs_users && has("write")) || has("users"),
+            "add \"users\" to `allow` of {id}: the console needs it, and `write` lacks it"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the holder of a process's certificate. The replicas of a service have their own keys
+/// but one identity, which owns their consumer group.
+pub(super) fn of_process<'a>(site: &Site, service: Service, host: &'a str) -> Holder<'a> {
     match service {
-        Service::Node => (Role::Node, host),
-        Service::Router => (Role::Router, host),
-        _ => (Role::Client, holder(service.name())),
+        Service::Node => Holder::of_role(Role::Node, host),
+        Service::Router => Holder::of_role(Role::Router, host),
+        _ => client(site, service.name()),
     }
 }
 
+/// Returns the holder of the certificate of an identity of the table.
+pub(super) fn client(site: &Site, identity: &'static str) -> Holder<'static> {
+    let name = holder(identity);
+    Holder::client(name, Scope::of_names(of_site(site).remove(name).unwrap_or_default()))
+}
+
 /// Returns the name in the certificate of an identity of the table.
-pub(super) fn holder(identity: &'static str) -> &'static str {
+fn holder(identity: &'static str) -> &'static str {
     match identity {
         "metrics" => "prometheus",
         // An administrator may have issued certificates with these two names, and an entry in the

@@ -40,6 +40,9 @@ pub(super) struct Site {
     pub(super) access: Table,
     /// Keys of the restore command. While they are present, only nodes and routers run.
     pub(super) restore: Option<Table>,
+    /// The key `public_site` of `[console]`, which is no setting of the console itself.
+    #[serde(skip)]
+    pub(super) is_public: Option<bool>,
     #[serde(flatten)]
     settings: BTreeMap<Service, Table>,
 }
@@ -74,11 +77,32 @@ impl Site {
                 bail!("remove `{key}`: addresses and credentials follow from [hosts] and [ports]");
             }
         }
+        site.take_public_site()?;
         site.check_hosts()?;
         site.check_services()?;
         site.check_sql()?;
         site.check_restore()?;
         Ok(site)
+    }
+
+    fn take_public_site(&mut self) -> Result<()> {
+        let console = self.settings.get_mut(&Service::Console);
+        let Some(value) = console.and_then(|keys| keys.remove("public_site")) else {
+            return Ok(());
+        };
+        let is_public = value.as_bool().context("`public_site` must be true or false")?;
+        ensure!(
+            !is_public || (self.has_sign_in() && !self.has_members()),
+            "`public_site` needs `sign_in` or `oidc_issuer`, and excludes `members`"
+        );
+        self.is_public = Some(is_public);
+        Ok(())
+    }
+
+    /// Closes the site to everyone but its administrators and the people whom they invite.
+    pub(super) fn admit_only_invited(&mut self) {
+        let console = self.settings.entry(Service::Console).or_default();
+        console.insert("members".to_string(), vec!["invited"].into());
     }
 
     fn check_hosts(&self) -> Result<()> {

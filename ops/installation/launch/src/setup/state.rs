@@ -29,6 +29,8 @@ pub(super) const TAKEOVER: &str = "takeover.sh";
 pub(super) struct Record {
     pub(super) formation: Formation,
     processes: Vec<Process>,
+    /// Whether the site is public without saying so. Earlier releases did not record it.
+    pub(super) inherits_public_site: Option<bool>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,14 +76,14 @@ impl State {
 
     /// Starts from an existing cluster, whose data `script` hands to the node `id`.
     pub(super) fn adopt(&mut self, id: NonZeroU32, script: &str) -> Result<()> {
-        self.previous = Some(Record { formation: Formation::adopted(id), processes: Vec::new() });
+        self.previous = Some(Record { formation: Formation::adopted(id), ..Record::default() });
         self.progress.has_formed = true;
         files::replace(&self.dir, &[(TAKEOVER, script.as_bytes(), 0o644), ("formed", b"", 0o644)])
     }
 
     /// Lets the processes follow a host whose address changes, so that they are not retired.
     pub(super) fn follow_move(&mut self, formation: &Formation) -> Result<()> {
-        let Some(Record { formation: previous, processes }) = &mut self.previous else {
+        let Some(Record { formation: previous, processes, .. }) = &mut self.previous else {
             return Ok(());
         };
         let hosts = previous.host_of_moved(formation).zip(formation.host_of_moved(formation));
@@ -102,14 +104,23 @@ impl State {
     }
 
     /// Records this run, and the processes that it removes.
-    pub(super) fn write(&self, site: &Site, formation: &Formation) -> Result<()> {
+    pub(super) fn write(
+        &self,
+        site: &Site,
+        formation: &Formation,
+        inherits_public_site: bool,
+    ) -> Result<()> {
         let processes = site.processes().into_iter().map(|(service, host)| Process {
             service,
             host: host.to_string(),
             peer: site.peer(host).filter(|_| service == Service::Node),
             directory: site.irreplaceable_directory(service),
         });
-        let record = Record { formation: formation.clone(), processes: processes.collect() };
+        let record = Record {
+            formation: formation.clone(),
+            processes: processes.collect(),
+            inherits_public_site: Some(inherits_public_site),
+        };
         if formation.may_form {
             // Whatever the scripts have left concerns an earlier cluster.
             for name in ["restored", "retiring", "copying", TAKEOVER, "formed"] {

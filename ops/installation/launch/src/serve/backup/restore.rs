@@ -128,7 +128,9 @@ pub(super) async fn load(server: &Server, restore: &Restore, generation: &str) -
         && !server.installation.dir.join("alerts/alerts.redb").try_exists()?
     {
         let from = format!("--from={generation}/users");
-        output::line(run(&["alerts", "restore", &from, "--data=alerts"]).await?.trim())?;
+        // Later generations may record keys, members and subscriptions that were withdrawn since.
+        let record = format!("--backup-dir={}", restore.location);
+        output::line(run(&["alerts", "restore", &from, &record, "--data=alerts"]).await?.trim())?;
     }
     let mut command = server.command(&["restore", "--resume", "--scratch-dir=."]);
     // The deadline covers the elections of a store that has only just started.

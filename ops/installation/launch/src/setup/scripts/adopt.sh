@@ -35,8 +35,9 @@ hand_over() {
         [ -d "$root$dir" ] || continue
         # A network file system may refuse this, which install.sh then reports.
         system chown -RH "$user:$(setting Group)" "$dir" || true
-        # The photos of `pull` must stay readable for the console.
-        [ "$service" = pull ] || chmod "$(setting StateDirectoryMode)" "$root$dir" || true
+        chmod "$(setting StateDirectoryMode)" "$root$dir" || true
+        # The server's files were for one user, but other services read the tables and the photos.
+        if is_shared "$dir"; then chmod -R g+rX "$root$dir" || true; fi
     done
     case $service in node | router | search | comps) return 0 ;; esac
     if [ -e "$etc/serve.env" ] && [ ! -e "$etc/$service.env" ]; then
@@ -74,6 +75,12 @@ if [ -d "$server/run" ]; then
     if [ -n "$generation" ]; then
         system chgrp platbook "$generation" && chmod g+x "$root$generation" ||
             echo "  let the group platbook enter $generation" >&2
+        # The server creates a missing location for itself alone.
+        location=$(dirname "$generation")
+        if [ "$(stat -c %a "$root$location")" = 700 ]; then
+            system chgrp platbook "$location" && chmod g+x "$root$location" ||
+                echo "  let the group platbook enter $location" >&2
+        fi
     fi
     sync
     rm -r "$server/run"

@@ -59,10 +59,16 @@ create_user() {
         --home-dir "/var/lib/platbook/$service" --shell /usr/sbin/nologin "$user"
 }
 
+# is_shared DIRECTORY succeeds if other services read this directory of the current service.
+is_shared() {
+    [ "$service" = warehouse ] || { [ "$service" = pull ] && [ "$1" != "$(setting WorkingDirectory)" ]; }
+}
+
 create_directories() {
     group=$(setting Group)
     for dir in $(setting WorkingDirectory) $(setting ReadWritePaths); do
-        [ -d "$dir" ] || install -d -m "$(setting StateDirectoryMode)" -o "$user" -g "$group" "$dir"
+        if is_shared "$dir"; then mode=0750; else mode=0700; fi
+        [ -d "$dir" ] || install -d -m "$mode" -o "$user" -g "$group" "$dir"
         # The numeric ID of a user differs between hosts, which matters on a shared file system.
         runuser -u "$user" -- test -w "$dir" ||
             echo "  $user cannot write to $dir; check its owner, and use chown -R" >&2

@@ -13,3 +13,9 @@ service=$1
 host=$(first_host_of "$service")
 [ -n "$host" ] || fail "no host runs $service"
 on "$host" run "$service" "$@"
+# The backup has its own user, host and credentials.
+if [ "$1 $2" = "warehouse forget" ] && [ -n "$(hosts_of backup)" ]; then
+    [ $# -eq 3 ] && [ "${3#-}" = "$3" ] ||
+        fail "the backup is unchanged; give only the ID, or also use run.sh backup forget ID"
+    on "$(first_host_of backup)" run backup backup forget "$3"
+fi
