@@ -191,6 +191,66 @@ fn every_command_in_a_shell_example_parses() {
     crate::python::run_script(SHELL_EXAMPLES, &["parse", crate::platbook_path()]);
 }
 
+/// Returns the lines of a page's shell blocks and indented blocks, with their numbers.
+fn command_lines(page: &str) -> Vec<(usize, &str)> {
+    let mut language = None;
+    let lines = (1..).zip(page.lines()).filter(|(_, line)| {
+        if let Some(rest) = line.trim_start().strip_prefix("```") {
+            language = language.xor(Some(rest));
+            return false;
+        }
+        language.map_or(line.starts_with("    "), |name| {
+            ["sh", "bash", "console", "shell-session"].contains(&name)
+        })
+    });
+    lines.collect()
+}
+
+/// Whether a command would leave a secret in the process list or in the shell's history.
+fn shows_secret(line: &str) -> bool {
+    let endings = ["password", "secret", "token", "session-key", "api-key", "access-key"];
+    let is_secret = |name: &str| {
+        let name = name.to_lowercase().replace('_', "-");
+        endings.iter().any(|ending| name.ends_with(ending))
+    };
+    let in_word = |word: &str| {
+        let (name, value) = word.split_once('=').unwrap_or((word, ""));
+        let authority = word.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+        let user = authority.and_then(|authority| authority.rsplit_once('@'));
+        // A variable is hidden from other users, and the history has only the substitution.
+        let is_literal = !value.is_empty() && !value.trim_start_matches('"').starts_with('$');
+        user.is_some_and(|(user, _)| user.contains(':'))
+            || ["--database", "--from-literal"].contains(&name)
+            || (is_secret(name) && (name.starts_with("--") || is_literal))
+    };
+    let after_bearer = line.split("Bearer ").nth(1);
+    after_bearer.is_some_and(|rest| rest.starts_with(|c: char| c == '$' || c.is_alphanumeric()))
+        || line.split_whitespace().any(in_word)
+}
+
+#[test]
+fn no_command_of_the_documentation_shows_a_secret() {
+    for (line, is_shown) in [
+        ("platbook serve --smtp 'smtps://USER:PASSWORD@HOST'", true),
+        (r#"curl -H "Authorization: Bearer $(cat token)" https://a"#, true),
+        ("platbook console --session-key $KEY", true),
+        ("export PLATBOOK_PULL_TOKEN=your-token", true),
+        ("curl -H @<(sed 's/^/Authorization: Bearer /' token) https://a:1/b@c", false),
+        ("PGPASSWORD=$(cat key) psql --token-file token", false),
+    ] {
+        assert_eq!(shows_secret(line), is_shown, "{line}");
+    }
+    let readmes = ["client", "client/python", "ops/terraform"];
+    let readmes = readmes.map(|dir| root().join(dir).join("README.md"));
+    let mut found = Vec::new();
+    for document in documents(&root()).into_iter().chain(readmes) {
+        let page = std::fs::read_to_string(&document).expect("a document");
+        let shown = command_lines(&page).into_iter().filter(|(_, line)| shows_secret(line));
+        found.extend(shown.map(|(at, line)| format!("{}:{at}: {line}", document.display())));
+    }
+    assert!(found.is_empty(), "use a file or a variable instead:\n{}", found.join("\n"));
+}
+
 #[test]
 fn only_an_ellipsis_is_a_wildcard() {
     assert!(is_line("a...c...", "abbbc and more"));

@@ -74,9 +74,12 @@ class Journey:
         (data,) = re.findall(r"^ExecStart=/usr/bin/platbook serve --data (\S+)$", self.unit, re.M)
         words = documented("sudo -u platbook platbook serve", {
             data: server.data, "homes.example.com": DOMAIN, "/mnt/backup/platbook": self.backup,
-            "smtps://USER:PASSWORD@smtp.example.com": f"smtp://127.0.0.1:{self.relay.port}",
         })
+        # Only the package's own data directory reads serve.env.
+        (variable,) = re.findall(r"^(\w+)=smtps://", PAGE, re.M)
+        server.env[variable] = f"smtp://127.0.0.1:{self.relay.port}"
         assert "recovery.key" in server.run(*words[4:], f"--listen=127.0.0.1:{server.port}", *acme_flags)
+        del server.env[variable]
         # The unit passes no settings, so a lost one would send the request to the real authority.
         assert acme_flags[1] in (server.data / "serve.toml").read_text()
         (server.data / "recovery.key").rename(server.work / "recovery.key")
@@ -108,7 +111,7 @@ class Journey:
         self.server.run(*documented("sudo platbook load")[2:])
         self.relay.received(COLLEAGUE, address)
         self.shows("/api/search?q=sample", address)
-        _, *psql = documented("PGPASSWORD=KEY psql", {
+        psql = documented("psql", {
             "homes.example.com port=443": f"{DOMAIN} hostaddr=127.0.0.1 port={self.server.port}",
             "/etc/ssl/certs/ca-certificates.crt": self.server.root,
         })
