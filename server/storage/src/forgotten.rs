@@ -1,8 +1,8 @@
 //! The records of forgotten listings, which a warehouse and a backup keep beside their files.
 //!
-//! A backup's files are immutable, so a listing cannot be erased from them. An [`Erasure`] instead
-//! tells their readers to leave it out. It covers the versions up to a time, so that a listing that
-//! is later published under the same ID is not lost. Records are only ever added, one per file.
+//! An [`Erasure`] is saved before any file is changed, and tells writers and restores to leave the
+//! listing out. It covers the versions up to a time, so that a listing that is later published
+//! under the same ID is not lost. Records are only ever added, one per file.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -54,12 +54,19 @@ impl Erasure {
         Erasure { format: FORMAT, id: id.to_string(), until, digests: BTreeSet::new() }
     }
 
-    /// Stores the record durably, and returns its path within the location.
-    pub async fn save(&self, storage: &dyn ObjectStore) -> Result<String, ErasureError> {
-        let json = serde_json::to_string(self).expect("the fields are plain values") + "\n";
-        let path = path_of(json.as_bytes());
-        storage.put(&path, json.into()).await?;
-        Ok(path.to_string())
+    fn json(&self) -> String {
+        serde_json::to_string(self).expect("the fields are plain values") + "\n"
+    }
+
+    /// Returns the path of the record within a location.
+    pub fn path(&self) -> String {
+        path_of(self.json().as_bytes()).to_string()
+    }
+
+    /// Stores the record durably.
+    pub async fn save(&self, storage: &dyn ObjectStore) -> Result<(), ErasureError> {
+        storage.put(&self.path().into(), self.json().into()).await?;
+        Ok(())
     }
 
     async fn read(storage: &dyn ObjectStore, path: Path) -> Result<(Path, Erasure), ErasureError> {
@@ -97,6 +104,10 @@ pub struct Forgotten {
 
 impl Forgotten {
     /// Adds the records of a location, and returns how many it has. Each file is read only once.
+    ///
+    /// # Errors
+    ///
+    /// After [`ErasureError::Unreadable`], all other records have been added.
     pub async fn load(&mut self, storage: &dyn ObjectStore) -> Result<usize, ErasureError> {
         let files = storage.list(Some(&Path::from(DIRECTORY)));
         let mut paths: Vec<Path> = files.map_ok(|file| file.location).try_collect().await?;
@@ -107,11 +118,23 @@ impl Forgotten {
         paths.retain(|path| !self.read.contains(path));
         let reads: Vec<_> = paths.into_iter().map(|path| Erasure::read(storage, path)).collect();
         let mut reads = stream::iter(reads).buffer_unordered(READS_IN_FLIGHT);
-        while let Some((path, erasure)) = reads.try_next().await? {
-            self.read.insert(path);
-            self.add(erasure);
+        let mut outcome = Ok(records);
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok((path, erasure)) => {
+                    self.read.insert(path);
+                    self.add(erasure);
+                }
+                Err(error @ ErasureError::Unreadable { .. }) => outcome = Err(error),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(records)
+        outcome
+    }
+
+    /// Returns the number of records that have been loaded.
+    pub fn records(&self) -> usize {
+        self.read.len()
     }
 
     /// Adds one record.
@@ -145,7 +168,8 @@ mod tests {
     async fn records_keep_their_bytes_and_are_combined() {
         let storage = InMemory::new();
         let first = Erasure { digests: [2, -1].into(), ..Erasure::new("../a", 7) };
-        let path = first.save(&storage).await.unwrap();
+        first.save(&storage).await.unwrap();
+        let path = first.path();
         assert_eq!(path, "_forgotten/9bb3ca69ca0cdef5f88b666919d32566.json");
         assert_eq!(storage.get(&path.into()).await.unwrap().bytes().await.unwrap(), GOLDEN);
         let mut forgotten = Forgotten::default();

@@ -3,13 +3,17 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use object_store::ObjectStore;
-use object_store::local::LocalFileSystem;
 
-use crate::bucket;
+use crate::directory::Directory;
 use crate::mount::Mount;
+use crate::{bucket, partial};
+
+/// How often a writer looks for the partial files of other processes that have died.
+const PARTIAL_FILES_INTERVAL: Duration = Duration::from_hours(6);
 
 /// `DIR` or `s3://BUCKET/PREFIX`, as written on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +39,14 @@ pub enum LocationError {
     #[error("cannot open {}", path.display())]
     Directory {
         /// The path of the directory.
+        path: PathBuf,
+        /// The operating system error.
+        source: std::io::Error,
+    },
+    /// A file that a crash has left cannot be removed.
+    #[error("cannot remove the partial files below {}", path.display())]
+    PartialFiles {
+        /// The path of the location.
         path: PathBuf,
         /// The operating system error.
         source: std::io::Error,
@@ -94,17 +106,14 @@ impl Location {
                 let mount = Mount::of(path);
                 mount.iter().try_for_each(Mount::check_blocking).map_err(directory)?;
                 let path = path.canonicalize().map_err(directory)?;
-                let store = Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true));
-                Ok(match mount {
-                    Some(mount) => mount.guard(store),
-                    None => store,
-                })
+                Ok(Arc::new(Directory::open(path, mount)?))
             }
             Location::Bucket { name, prefix } => Ok(bucket::open(name, prefix)?),
         }
     }
 
-    /// Opens the location for writing, creating the directory if necessary.
+    /// Opens the location for writing, creating the directory if necessary. The partial files that
+    /// crashes leave in a directory are removed now, and then for as long as the store is in use.
     ///
     /// # Errors
     ///
@@ -114,13 +123,52 @@ impl Location {
             let directory = |source| LocationError::Directory { path: path.clone(), source };
             Mount::of(path).iter().try_for_each(Mount::check_blocking).map_err(directory)?;
             std::fs::create_dir_all(path).map_err(directory)?;
-            return self.open();
+            let storage = self.open()?;
+            // A file that stays must not stop a service. `forget` reports it.
+            let _ = self.remove_partial_files().await;
+            tokio::spawn(self.clone().keep_removing_partial_files(Arc::downgrade(&storage)));
+            return Ok(storage);
         }
         let storage = self.open()?;
         if !bucket::creates_once(&*storage).await? {
             return Err(LocationError::CreatesTwice(self.to_string()));
         }
         Ok(storage)
+    }
+
+    /// Removes the files of a directory that processes were writing when they died.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a subdirectory cannot be read, or such a file cannot be removed.
+    pub async fn remove_partial_files(&self) -> Result<(), LocationError> {
+        let Location::Directory(path) = self else { return Ok(()) };
+        let directory = path.clone();
+        let removed = tokio::task::spawn_blocking(move || partial::remove_abandoned(&directory));
+        let removed = removed.await.map_err(std::io::Error::from).flatten();
+        removed.map_err(|source| LocationError::PartialFiles { path: path.clone(), source })
+    }
+
+    async fn keep_removing_partial_files(self, storage: Weak<dyn ObjectStore>) {
+        loop {
+            tokio::time::sleep(PARTIAL_FILES_INTERVAL).await;
+            if storage.strong_count() == 0 {
+                return;
+            }
+            let _ = self.remove_partial_files().await;
+        }
+    }
+
+    /// Returns the location of a subdirectory.
+    #[must_use]
+    pub fn join(&self, name: &str) -> Location {
+        match self {
+            Location::Directory(path) => Location::Directory(path.join(name)),
+            Location::Bucket { name: bucket, prefix } => {
+                let prefix = format!("{prefix}/{name}").trim_start_matches('/').to_string();
+                Location::Bucket { name: bucket.clone(), prefix }
+            }
+        }
     }
 }
 

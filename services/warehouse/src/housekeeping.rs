@@ -58,6 +58,9 @@ pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
         ranges_in(&table, &mut open_state(&table).await?, &[ranges::ALL]).await?;
     }
     let done = maintain(&table, Selection::Small, slots).await?;
+    if slots.first == ranges::ALL.first {
+        args.at.remove_partial_files().await?;
+    }
     if let Some(version) = checkpoint(&mut table, 1).await? {
         tracing::error!("{}", audit::describe(version));
     }
