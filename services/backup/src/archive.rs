@@ -33,7 +33,7 @@ const WRITERS: &str = "writers";
 /// These limit what one check reads, so that a restart does not delay the verdict on a long series.
 const INSPECTED_BYTES: u64 = 32 << 20;
 const INSPECTED_FILES: usize = 1_000;
-const READS_IN_FLIGHT: usize = 8;
+pub(crate) const READS_IN_FLIGHT: usize = 8;
 
 /// The bytes in each file of a series.
 pub(crate) type Sizes = BTreeMap<Name, u64>;
@@ -126,6 +126,14 @@ pub(crate) enum Appended {
     PredecessorMissing,
 }
 
+/// The outcome of [`Archive::replace`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replacement {
+    Overwritten,
+    /// The bucket keeps the earlier content as a noncurrent version.
+    Versioned,
+}
+
 /// The files of a backup.
 #[derive(Clone, Debug)]
 pub(crate) struct Archive {
@@ -135,6 +143,10 @@ pub(crate) struct Archive {
 impl Archive {
     pub(crate) fn new(storage: Arc<dyn ObjectStore>) -> Archive {
         Archive { storage }
+    }
+
+    pub(crate) fn storage(&self) -> &dyn ObjectStore {
+        &*self.storage
     }
 
     /// Returns the archive of a partition. `self` must be the top of the location.
@@ -162,10 +174,15 @@ impl Archive {
         Ok(listed.common_prefixes.iter().filter_map(|path| parse(path.filename()?)).collect())
     }
 
+    /// Lists the numbers of the series, some of which may have no files.
+    pub(crate) async fn series_numbers(&self) -> anyhow::Result<Vec<u32>> {
+        self.directories(None, |name| name.parse().ok()).await
+    }
+
     /// Lists all series, ignoring files that are not part of a backup.
     pub(crate) async fn series(&self) -> anyhow::Result<BTreeMap<u32, Series>> {
         let mut series = BTreeMap::new();
-        for number in self.directories(None, |name| name.parse().ok()).await? {
+        for number in self.series_numbers().await? {
             let sizes = self.sizes(number).await?;
             if !sizes.is_empty() {
                 series.insert(number, Series::of_sizes(&sizes));
@@ -177,8 +194,9 @@ impl Archive {
     /// Lists the series of `last`, and returns the first missing file up to that one. Later files
     /// are ignored, because a listing may skip those that are written while it runs.
     ///
-    /// A file whose size differs from the `known` one counts as missing. Some files of unknown
-    /// size are read, and the sizes of those that are whole are returned.
+    /// A file whose size differs from the `known` one counts as missing, unless it is valid, as
+    /// after `forget`. Some files of unknown size are read too. The sizes of the files that were
+    /// read and are whole are returned.
     pub(crate) async fn find_hole(
         &self,
         last: Name,
@@ -186,14 +204,20 @@ impl Archive {
     ) -> anyhow::Result<(Option<Hole>, Sizes)> {
         let mut sizes = self.sizes(last.series).await?;
         // Superseded files and those after `last` are not needed, and may be deleted at any time.
-        let needed = Series::of_sizes(&sizes).files.into_iter();
-        let unknown = needed.filter(|name| name.number <= last.number && !known.contains_key(name));
-        let mut found = self.inspect(unknown.map(|name| (name, sizes[&name])).collect()).await?;
-        for (name, size) in &mut sizes {
-            if known.get(name).or(found.get(name)).is_some_and(|whole| whole != size) {
-                *size = 0;
+        let mut needed = Series::of_sizes(&sizes).files;
+        needed.retain(|name| name.number <= last.number);
+        let unknown = needed.iter().filter(|name| !known.contains_key(name));
+        let mut found = self.inspect(unknown.map(|name| (*name, sizes[name])).collect()).await?;
+        for name in needed {
+            if known.get(&name).is_some_and(|size| *size != sizes[&name]) {
+                let size = self.valid_size(name).await?;
+                found.insert(name, size);
+                if size == 0 {
+                    break;
+                }
             }
         }
+        sizes.extend(&found);
         found.retain(|_, size| *size > 0);
         let files = Series::of_sizes(&sizes).files;
         let (number, writer) = files.last().map_or((0, 0), |file| (file.number, file.writer));
@@ -215,7 +239,18 @@ impl Archive {
         reads.buffer_unordered(READS_IN_FLIGHT).try_collect().await
     }
 
-    async fn sizes(&self, series: u32) -> anyhow::Result<Sizes> {
+    /// Decodes a file, and returns its size, or 0 if it is not valid.
+    async fn valid_size(&self, name: Name) -> anyhow::Result<u64> {
+        let content = self.read(&name).await?;
+        let decoding = tokio::task::spawn_blocking(move || {
+            let is_valid = lines::read(&content, name.lines, |_| Ok(())).is_ok();
+            if is_valid && lines::is_whole(&content) { content.len() as u64 } else { 0 }
+        });
+        Ok(decoding.await?)
+    }
+
+    /// Lists every file of a series, whether it is valid or not.
+    pub(crate) async fn sizes(&self, series: u32) -> anyhow::Result<Sizes> {
         let mut sizes = BTreeMap::new();
         let mut files = self.storage.list(Some(&format!("{series:08}").into()));
         while let Some(file) = files.try_next().await.context(CANNOT_LIST)? {
@@ -297,6 +332,20 @@ impl Archive {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Atomically replaces the content of a file, or fails if the file no longer exists.
+    pub(crate) async fn replace(&self, name: Name, content: Bytes) -> anyhow::Result<Replacement> {
+        let path = Path::from(name.to_string());
+        let put = async {
+            // A series that is expiring must not get a file back.
+            self.storage.head(&path).await?;
+            self.storage.put(&path, PutPayload::from_bytes(content)).await
+        };
+        let version = put.await.with_context(|| format!("cannot replace {name}"))?.version;
+        // A bucket whose versioning is suspended reports the version `null`.
+        let is_versioned = version.is_some_and(|version| version != "null");
+        Ok(if is_versioned { Replacement::Versioned } else { Replacement::Overwritten })
     }
 
     /// Reads a file without decompressing it.

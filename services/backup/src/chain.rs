@@ -288,12 +288,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_file_that_forget_has_replaced_does_not_break_the_chain() {
+        let (chain, names) = (chain(Arc::default()), files(&[1, 2]));
+        write(&chain, &names).await;
+        chain.record_size(names[0], content().len() as u64 + 1);
+        assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(2_000)));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_written_file_has_a_size_before_it_is_listed() {
         let (chain, names) = (chain(Arc::default()), files(&[1, 2]));
         write(&chain, &names[..1]).await;
-        chain.record_size(names[1], content().len() as u64 + 1);
+        chain.record_size(names[1], content().len() as u64);
         assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(1_000)));
         write(&chain, &names[1..]).await;
+        // This is a whole frame, so only its size gives it away.
+        let other = zstd::encode_all(&b"other"[..], 1).unwrap();
+        chain.archive.replace(names[1], other.into()).await.unwrap();
         let hole = Hole { number: 2, last: names[1] };
         assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
     }

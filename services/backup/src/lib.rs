@@ -1,14 +1,16 @@
 //! Continuous backup and point-in-time restore.
 //!
-//! [`follow`] writes *series* of immutable files to a directory or bucket. Each series is a
+//! [`follow`] writes *series* of files to a directory or bucket. Each series is a
 //! snapshot of the listings and their ordering state, followed by every change. [`restore`] loads
-//! the state at a chosen time into another cluster, and [`verify`] checks the files.
+//! the state at a chosen time into another cluster, and [`verify`] checks the files. Only
+//! [`forget`] changes a file once it is written.
 
 mod archive;
 mod chain;
+mod erase;
 mod expiry;
 pub mod follow;
-mod forget;
+pub mod forget;
 mod generation;
 mod goal;
 mod group;
@@ -23,3 +25,5 @@ pub mod restore;
 mod timeline;
 pub mod verify;
 mod writer;
+
+pub use erase::Erased;

@@ -33,7 +33,7 @@ pub(crate) struct Line<'a> {
     revision: Cow<'a, str>,
     #[serde(borrow)]
     pub(crate) id: Cow<'a, str>,
-    /// `None` for a listing that was deleted.
+    /// `None` for a listing that was deleted, and for a version that was forgotten.
     #[serde(borrow)]
     pub(crate) listing: Option<&'a RawValue>,
 }
@@ -164,6 +164,48 @@ pub(crate) fn read(
     expected: u64,
     mut each: impl FnMut(Record<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Trailer> {
+    read_lines(compressed, expected, |record, _| each(record))
+}
+
+/// Returns a copy of a file in which `edit` has changed some records, or `None` if it changes none.
+/// `edit` returns whether it has changed its record, and sees each record up to twice.
+pub(crate) fn rewrite(
+    compressed: &[u8],
+    expected: u64,
+    edit: impl Fn(&mut Record<'_>) -> anyhow::Result<bool>,
+) -> anyhow::Result<Option<Vec<u8>>> {
+    // Most files need no change, and compressing takes longer than reading.
+    let mut is_changed = false;
+    read(compressed, expected, |mut record| {
+        is_changed |= edit(&mut record)?;
+        Ok(())
+    })?;
+    if !is_changed {
+        return Ok(None);
+    }
+    let mut copy = FileEncoder::new()?;
+    let trailer = read_lines(compressed, expected, |mut record, line| {
+        if !edit(&mut record)? {
+            return Ok(copy.out.write_all(line)?);
+        }
+        Ok(match record {
+            Record::Row(row) => copy.write(&row),
+            Record::Ordering(ordering) => copy.push_ordering(ordering),
+        }?)
+    })?;
+    copy.write(&trailer)?;
+    let copy = copy.out.finish()?;
+    // The copy is about to replace what may be the only one.
+    anyhow::ensure!(read(&copy, expected, |_| Ok(()))? == trailer, "the copy differs");
+    Ok(Some(copy))
+}
+
+/// Like [`read`], and also passes the text of each record.
+fn read_lines(
+    compressed: &[u8],
+    expected: u64,
+    mut each: impl FnMut(Record<'_>, &[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<Trailer> {
     let mut lines = BufReader::new(zstd::stream::read::Decoder::new(compressed)?);
     let mut line = Vec::new();
     let mut found = 0;
@@ -174,9 +216,9 @@ pub(crate) fn read(
             break;
         }
         if line.starts_with(br#"{"ordering":"#) {
-            each(Record::Ordering(parse::<OrderingLine>(&line)?.ordering))?;
+            each(Record::Ordering(parse::<OrderingLine>(&line)?.ordering), &line)?;
         } else {
-            each(Record::Row(parse(&line)?))?;
+            each(Record::Row(parse(&line)?), &line)?;
             found += 1;
         }
     }

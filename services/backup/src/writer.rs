@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::archive::{Appended, Archive, Hole, Series, shown};
 use crate::chain::Chain;
+use crate::erase::Eraser;
 use crate::goal::{Newest, Replaced, Until};
 use crate::growth::Growth;
 use crate::lines::{FileEncoder, OrderingPosition};
@@ -108,6 +109,8 @@ pub(crate) struct Backup {
     job: Job,
     archive: Archive,
     cluster: ClusterIdentity,
+    /// Changes only between files, so that it has seen every record of the current one.
+    eraser: Eraser,
     /// The number of this process among the writers of the archive.
     writer: u64,
     /// The greatest series number in use.
@@ -123,9 +126,11 @@ impl Backup {
         let archive = job.root.partition(job.partition);
         let writer = archive.claim(job.now()).await?;
         let found = archive.series().await?;
+        let mut eraser = Eraser::open(job.root.clone()).await?;
+        eraser.take_over(&archive, &found).await?;
         let newest = found.keys().next_back().copied().unwrap_or_default();
         let newest = Arc::new(AtomicU32::new(newest));
-        Ok((Backup { job, archive, cluster, writer, newest }, found))
+        Ok((Backup { job, archive, cluster, eraser, writer, newest }, found))
     }
 
     /// Returns the shards of the partition, or an empty list if it covers all shards.
@@ -281,7 +286,8 @@ impl Writer {
             if page.is_scan {
                 self.replaced = Replaced::Recently;
             }
-            for record in page.records {
+            for mut record in page.records {
+                self.backup.eraser.erase_message(&mut record);
                 self.newest = self.newest.max(now);
                 self.encoder.push_ordering(record).map_err(SinkError::fatal)?;
             }
@@ -363,6 +369,7 @@ impl Writer {
         let previous = self.last.as_ref().map(|(name, _)| *name);
         let encoder =
             std::mem::replace(&mut self.encoder, FileEncoder::new().map_err(SinkError::fatal)?);
+        let has_records = encoder.bytes > 0;
         let content = Bytes::from(
             encoder.finish(token.as_str(), self.ordering.clone()).map_err(SinkError::fatal)?,
         );
@@ -372,7 +379,16 @@ impl Writer {
             let appended = archive.append(previous, name, content.clone()).await;
             appended.with_context(|| format!("cannot write {name}")).map_err(SinkError::Transient)
         };
-        match retry(monitor, stop, append).await.map_err(SinkError::fatal)? {
+        let appended = retry(monitor, stop, append).await.map_err(SinkError::fatal)?;
+        if has_records {
+            // A listing may have been forgotten while one of its versions was buffered.
+            let erase = || async {
+                let erased = self.backup.eraser.after_append(archive, name, content.clone()).await;
+                erased.map_err(SinkError::Transient)
+            };
+            self.backup.eraser = retry(monitor, stop, erase).await.map_err(SinkError::fatal)?;
+        }
+        match appended {
             Appended::Durable => self.backup.job.chain.record_size(name, content.len() as u64),
             Appended::TakenOver => {
                 return Err(SinkError::Fatal(anyhow!(
@@ -434,6 +450,7 @@ impl Sink for Writer {
                         }
                     }
                     self.newest = self.newest.max(change.at);
+                    self.backup.eraser.erase_change(&mut change);
                     self.encoder.push(&change).map_err(SinkError::fatal)?;
                 }
                 // The snapshot omits rows that changed while it was read. Their changes follow.

@@ -8,8 +8,8 @@
 //! generation-1/history/        the warehouse's tables
 //! ```
 //!
-//! A generation has one writer for ever. A restore only reads it and continues in a new one, so
-//! neither a failed restore nor a lost server that returns can damage a backup.
+//! A generation has one writer for ever, apart from `forget`. A restore only reads it and continues
+//! in a new one, so neither a failed restore nor a lost server that returns can damage a backup.
 //!
 //! [`choice`] decides which generation to use, [`mirror`] fills a new one, and [`configuration`]
 //! keeps the file that [`sealing`] encrypts.
@@ -28,7 +28,7 @@ use futures_util::TryStreamExt;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use platbook_program::output;
-use platbook_storage::{Location, is_outage};
+use platbook_storage::{GENERATION_PREFIX as PREFIX, HISTORY, LISTINGS, Location, is_outage};
 use serde_json::json;
 
 use self::choice::{Generation, State};
@@ -36,11 +36,10 @@ use self::configuration::Plan;
 use crate::archive::{Archive, Series, shown};
 use crate::partition;
 
-const PREFIX: &str = "generation-";
 const STATE: &str = "state";
 const FORMAT: u32 = 1;
 /// The parts that a new generation takes over. The listings get a new snapshot instead.
-const COPIED: [&str; 2] = ["history", "users"];
+const COPIED: [&str; 2] = [HISTORY, "users"];
 
 type Store = Arc<dyn ObjectStore>;
 
@@ -138,7 +137,7 @@ async fn survey(root: &Store) -> Result<Vec<Generation>> {
         if !has_files(&store).await? {
             continue;
         }
-        let catalog = partition::catalog(&Archive::new(below(&store, "listings"))).await?;
+        let catalog = partition::catalog(&Archive::new(below(&store, LISTINGS))).await?;
         let series = || catalog.values().flat_map(|series| series.values());
         found.push(Generation {
             number,
@@ -173,7 +172,7 @@ async fn begin(args: &BeginArgs) -> Result<(u32, u32)> {
         let parts = COPIED.into_iter().filter(|part| args.without.iter().all(|it| it != part));
         sources.extend(parts.map(|part| (part, below(&store, part))));
     } else if let Some(tables) = &args.tables {
-        sources.push(("history", tables.open()?));
+        sources.push((HISTORY, tables.open()?));
     }
     let resumed = choice::own(&all, server, *ordinal).filter(|own| !own.is_finished());
     let number = match resumed {

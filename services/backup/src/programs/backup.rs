@@ -36,7 +36,7 @@ enum Action {
     /// Manage the single backup location of `serve`
     #[command(subcommand, hide = true)]
     Generation(generation::Step),
-    /// Keep every later restore from bringing a deleted listing back
+    /// Permanently erase a deleted listing from the backup
     Forget(ForgetArgs),
     /// Check that a directory or bucket can hold a backup
     Probe(ProbeArgs),
@@ -51,6 +51,8 @@ pub fn main() -> ! {
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let Cli { logging, follow, action, .. } = invocation.cli;
     logging::start(&logging)?;
+    // The mapping tells which listing a quarantined message is about.
+    platbook_listing::configure(|name| invocation.file.table(name))?;
     match action {
         None => serve(|stop| follow::run(follow, stop)),
         Some(Action::Probe(args)) => interruptible(probe::run(args), true),

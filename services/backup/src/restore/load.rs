@@ -48,8 +48,9 @@ pub(super) async fn load(
     source: &str,
     mut merger: Merger,
     ordering: OrderingSource,
-    omissions: Omissions,
+    mut omissions: Omissions,
 ) -> anyhow::Result<Totals> {
+    omissions.refresh().await?;
     let admin = &client.with_deadline(WRITE_TIMEOUT).admin();
     let status = admin.cluster_status().await.context("cannot read the state of the cluster")?;
     // If the cluster's clock is behind, it must refuse right times instead of receiving wrong ones.

@@ -42,6 +42,8 @@ pub(super) struct Merged {
     pub(super) listing: Option<RestoredListing>,
     /// When the store wrote the listing's latest row.
     pub(super) written: TimeMs,
+    /// The ID and register of a live listing whose latest row has no body, as after `forget`.
+    pub(super) bodiless: Option<(String, SavedRegister)>,
     pub(super) message: Option<(String, SavedMessage)>,
     /// The share of the records that has been merged.
     pub(super) percent: u64,
@@ -203,9 +205,13 @@ impl Latest {
         let (revision, at) = row.unwrap_or_default();
         let mut replay = Replay::default();
         let mut sent = TimeMs(0);
+        let mut bodiless = None;
         match (source, register) {
             (OrderingSource::Registers { .. }, Some(register)) => {
                 replay = register.replay(body.is_some().then_some(revision));
+                if register.alive && row.is_some() && body.is_none() {
+                    bodiless = Some((id.clone(), register));
+                }
                 body = body.filter(|_| register.alive);
             }
             // A recent row is merely ahead of its register. An old row belongs to a listing that
@@ -225,7 +231,7 @@ impl Latest {
         let is_known = listing.is_some() || replay.delete.is_some();
         let listing = is_known.then_some(RestoredListing { id, replay, sent, listing });
         // A snapshot repeats old rows, and a revision can run ahead of the clock.
-        Ok(Merged { listing, written: at.min(revision.time()), message, percent })
+        Ok(Merged { listing, written: at.min(revision.time()), bodiless, message, percent })
     }
 }
 

@@ -1,6 +1,9 @@
 //! Replaces forgotten listings with tombstones, whatever time is being restored.
 
+use std::sync::Arc;
+
 use anyhow::Context;
+use object_store::ObjectStore;
 use platbook_protocol::TimeMs;
 use platbook_protocol::backup::RestoredListing;
 use platbook_server::Clock;
@@ -11,6 +14,7 @@ use super::merge::Merged;
 
 /// The listings that a restore must not load.
 pub(super) struct Omissions {
+    backup: Arc<dyn ObjectStore>,
     forgotten: Forgotten,
     /// The current time, or `None` if the cluster orders messages by sequence numbers.
     now: Option<TimeMs>,
@@ -32,16 +36,34 @@ impl Omissions {
                 );
             }
         }
-        Ok(Omissions { forgotten, now: (!is_sequenced).then(|| Clock::system().wall()) })
+        let now = (!is_sequenced).then(|| Clock::system().wall());
+        Ok(Omissions { backup: args.from.open()?, forgotten, now })
     }
 
-    /// Removes the body of a forgotten listing. Returns whether there was one.
+    /// Adds the records of commands that have run while the files were read, and may have erased a
+    /// listing from only some of them.
+    pub(super) async fn refresh(&mut self) -> anyhow::Result<()> {
+        self.forgotten.load(&*self.backup).await?;
+        self.now = self.now.map(|_| Clock::system().wall());
+        Ok(())
+    }
+
+    /// Replaces a forgotten listing with a tombstone. Returns whether it was live.
     pub(super) fn apply(&self, merged: &mut Merged) -> bool {
+        let written = merged.written;
+        let erased = merged.bodiless.take_if(|(id, _)| self.forgotten.covers(id, written.0));
+        let is_erased = erased.is_some();
+        if let Some((id, register)) = erased {
+            let replay = register.replay(Some(register.revision));
+            merged.listing = Some(RestoredListing { id, replay, sent: TimeMs(0), listing: None });
+        }
         let Some(RestoredListing { id, replay, sent, listing }) = &mut merged.listing else {
             return false;
         };
-        let erasure = self.forgotten.get(id).filter(|erasure| merged.written.0 <= erasure.until);
-        let Some(erasure) = erasure.filter(|_| listing.is_some()) else { return false };
+        let erasure = self.forgotten.get(id).filter(|erasure| written.0 <= erasure.until);
+        let Some(erasure) = erasure.filter(|_| is_erased || listing.is_some()) else {
+            return false;
+        };
         *listing = None;
         // The real delete may be later than the restored time. Without a tombstone in its place, a
         // redelivered message would revive the listing. A cluster rejects one in the future.
@@ -54,7 +76,8 @@ impl Omissions {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::backup::Replay;
+    use object_store::memory::InMemory;
+    use platbook_protocol::backup::{Replay, SavedRegister};
     use platbook_storage::Erasure;
     use serde_json::value::RawValue;
 
@@ -77,13 +100,31 @@ mod tests {
                 sent: TimeMs(7),
                 listing: RawValue::from_string("{}".into()).ok(),
             });
-            let mut merged =
-                Merged { listing, written: TimeMs(written), message: None, percent: 0 };
-            let omissions = Omissions { forgotten: forgotten.clone(), now: now.map(TimeMs) };
+            let written = TimeMs(written);
+            let mut merged = Merged { listing, written, bodiless: None, message: None, percent: 0 };
+            let backup = Arc::new(InMemory::new());
+            let omissions =
+                Omissions { backup, forgotten: forgotten.clone(), now: now.map(TimeMs) };
             assert_eq!(omissions.apply(&mut merged), tombstone.is_some());
             let restored = merged.listing.unwrap();
             assert_eq!(restored.replay.delete, tombstone.map(TimeMs));
             assert_eq!(restored.listing.is_none(), tombstone.is_some());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_listing_that_was_erased_while_the_files_were_read_gets_its_tombstone() {
+        let backup = Arc::new(InMemory::new());
+        let mut omissions =
+            Omissions { backup, forgotten: Forgotten::default(), now: Some(TimeMs(40)) };
+        Erasure::new("a", 50).save(&*omissions.backup).await.unwrap();
+        omissions.refresh().await.unwrap();
+        for (id, tombstone) in [("a", Some(TimeMs(50))), ("b", None)] {
+            let bodiless = Some((id.into(), SavedRegister { alive: true, ..Default::default() }));
+            let mut merged =
+                Merged { listing: None, written: TimeMs(20), bodiless, message: None, percent: 0 };
+            assert_eq!(omissions.apply(&mut merged), tombstone.is_some());
+            assert_eq!(merged.listing.and_then(|listing| listing.replay.delete), tombstone);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::backup::{Backup, empty_cluster, report};
-use crate::store::{client, cluster, put, quiet_moment, s3};
+use crate::store::{client, cluster, id, put, quiet_moment, s3};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,9 +41,13 @@ async fn a_bucket_backup_is_complete_after_a_writer_takeover() {
     second.kill().expect("it runs");
     second.wait().expect("it has ended");
 
+    let mut forget = backup.command("platbook-backup");
+    forget.args(["forget", &id(5), "--from"]).arg(&backup.place);
+    assert!(report(&forget.output().expect("it runs"))["backup_files"].as_u64() > Some(1));
+
     let (output, rows) = backup.verify();
     assert!(output.status.success() && rows.len() == 1, "{rows:?}");
     let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
     let loaded = report(&backup.restore(&restored, &[]));
-    assert_eq!(loaded, json!({"listings": 31, "deletes": 0, "refused": 0}));
+    assert_eq!(loaded, json!({"listings": 30, "deletes": 1, "forgotten": 1, "refused": 0}));
 }
