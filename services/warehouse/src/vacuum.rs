@@ -6,6 +6,7 @@
 //! is deleted after a week, and only if it has a name that Platbook generates.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use object_store::path::Path;
@@ -20,6 +21,18 @@ use crate::month::Month;
 use crate::retention::{self, WEEK};
 use crate::table::{Table, optional};
 use crate::{late, ranges};
+
+/// How long [`purge`] keeps an uncommitted file, in case the tables do have a writer.
+const PURGE_GRACE: Duration = Duration::from_hours(24);
+
+/// A file that the latest version of its table lacks.
+struct Unused {
+    path: Path,
+    /// Whether an earlier version has it. Otherwise it has not been committed.
+    is_replaced: bool,
+    /// The start of its grace period, in milliseconds since 1970.
+    since: i64,
+}
 
 /// Returns when the storage received its latest commit, in milliseconds since 1970. Even an idle
 /// warehouse has one for each round: in the ledger if it follows a store, and else in the state.
@@ -45,11 +58,58 @@ pub(crate) async fn delete_unused(
     slots: &[SlotRange],
     storage_time: i64,
 ) -> Result<usize, WarehouseError> {
+    let (unused, newest) = list_unused(changes, name, slots).await?;
+    // The local clock may be ahead of the storage's, so the newest file bounds the current time.
+    let now = newest.max(storage_time).min(changes.clock().wall().0 as i64);
+    let retention = retention::of(changes, name);
+    let mut deleted = 0;
+    for Unused { path, is_replaced, since } in unused {
+        if now - since > if is_replaced { retention } else { WEEK }.as_millis() as i64 {
+            deleted += usize::from(delete(changes, &path).await?);
+        }
+    }
+    Ok(deleted)
+}
+
+/// Deletes the unused files of a table that no service maintains, whatever its retention. Returns
+/// the uncommitted files that are too recent to delete.
+pub(crate) async fn purge(
+    changes: &Table,
+    name: &'static str,
+) -> Result<Vec<Path>, WarehouseError> {
+    let (unused, newest) = list_unused(changes, name, &[ranges::ALL]).await?;
+    let now = newest.max(storage_time(changes).await?).min(changes.clock().wall().0 as i64);
+    let mut recent = Vec::new();
+    for Unused { path, is_replaced, since } in unused {
+        if is_replaced || now - since > PURGE_GRACE.as_millis() as i64 {
+            delete(changes, &path).await?;
+        } else {
+            recent.push(path);
+        }
+    }
+    Ok(recent)
+}
+
+/// Returns `false` if another process has deleted the file.
+async fn delete(changes: &Table, path: &Path) -> Result<bool, WarehouseError> {
+    match changes.storage().delete(path).await {
+        Ok(()) => Ok(true),
+        Err(object_store::Error::NotFound { .. }) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the unused files whose range starts in `slots`, and the time of the table's newest file.
+async fn list_unused(
+    changes: &Table,
+    name: &'static str,
+    slots: &[SlotRange],
+) -> Result<(Vec<Unused>, i64), WarehouseError> {
     let slots = slots.to_vec();
     let is_own = move |path: &str| ranges::any_contains(&slots, ranges::of(path).first);
     let mut all = changes.storage().list(Some(&Path::from(name)));
     let mut listed: Vec<ObjectMeta> = Vec::new();
-    let mut newest = storage_time;
+    let mut newest = 0;
     while let Some(file) = all.try_next().await? {
         newest = newest.max(file.last_modified.timestamp_millis());
         let path = file.location.as_ref().get(name.len() + 1..).unwrap_or_default();
@@ -59,30 +119,18 @@ pub(crate) async fn delete_unused(
     }
     // Open after listing, so that files committed in the meantime count as live.
     let table = changes.sibling(name, Scope::files(is_own).with_tombstones()).await;
-    let Some(table) = optional(table)? else { return Ok(0) };
-    // The local clock may be ahead of the storage's, so the newest file bounds the current time.
-    let now = newest.min(table.clock().wall().0 as i64);
+    let Some(table) = optional(table)? else { return Ok((Vec::new(), newest)) };
     let live: BTreeSet<Path> = table.files().map(|(_, file)| table.path_of(file)).collect();
     let tombstones = table.snapshot().removed.values();
     let tombstones: BTreeMap<Path, &Remove> =
         tombstones.map(|file| (table.resolve(&file.path), file)).collect();
-    let retention = retention::of(changes, name);
-    let mut deleted = 0;
-    for ObjectMeta { location, last_modified, .. } in &listed {
-        let tombstone = tombstones.get(location).copied();
-        let since =
-            unused_since(table.name(), location, last_modified.timestamp_millis(), tombstone);
-        let grace_ms = if tombstone.is_some() { retention } else { WEEK }.as_millis() as i64;
-        if !live.contains(location) && since.is_some_and(|since| now - since > grace_ms) {
-            match table.storage().delete(location).await {
-                Ok(()) => deleted += 1,
-                // Another member has deleted it.
-                Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
-    Ok(deleted)
+    listed.retain(|file| !live.contains(&file.location));
+    let unused = listed.into_iter().filter_map(|ObjectMeta { location, last_modified, .. }| {
+        let tombstone = tombstones.get(&location).copied();
+        let since = unused_since(name, &location, last_modified.timestamp_millis(), tombstone)?;
+        Some(Unused { path: location, is_replaced: tombstone.is_some(), since })
+    });
+    Ok((unused.collect(), newest))
 }
 
 /// Returns the start of an unused file's grace period, or `None` if the file must be kept.

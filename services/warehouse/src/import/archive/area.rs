@@ -121,7 +121,7 @@ impl Area {
         )
     }
 
-    async fn list(&self, folder: &str) -> anyhow::Result<Vec<Path>> {
+    pub(super) async fn list(&self, folder: &str) -> anyhow::Result<Vec<Path>> {
         let files = self.storage.list(Some(&Path::from(format!("{DIRECTORY}/{folder}"))));
         Ok(files.map_ok(|file| file.location).try_collect().await?)
     }

@@ -20,6 +20,7 @@
 //! - A merge adds only the rows that the table lacks, so any step or archive can be repeated.
 
 mod area;
+pub(crate) mod erase;
 mod files;
 mod merge;
 mod pass;

@@ -202,8 +202,7 @@ impl Writer {
     }
 
     pub(super) async fn push(&mut self, entry: &Entry<'_>) -> anyhow::Result<()> {
-        let bucket = xxh3_64(entry.id.as_bytes()) % u64::from(BUCKETS);
-        let bucket = &mut self.buckets[bucket as usize];
+        let bucket = &mut self.buckets[usize::from(bucket_of(entry.id))];
         let start = bucket.len();
         bucket.extend_from_slice(&[0; OFFSET_BYTES]);
         codec::encode_into(entry, bucket);
@@ -239,6 +238,36 @@ impl Writer {
         }
         Ok(self.objects)
     }
+}
+
+pub(super) fn bucket_of(id: &str) -> u16 {
+    (xxh3_64(id.as_bytes()) % u64::from(BUCKETS)) as u16
+}
+
+/// Overwrites the entries of an object for which `replace` returns another item. Each is padded to
+/// its former length, so that a merge can go on reading the object by its offsets.
+pub(super) fn overwrite(
+    object: &mut [u8],
+    replace: impl Fn(&Entry<'_>) -> Option<Item>,
+) -> anyhow::Result<()> {
+    let mut start = (usize::from(BUCKETS) + 1) * OFFSET_BYTES;
+    while let Some(length) = object.get(start..).and_then(number) {
+        let range = start + OFFSET_BYTES..start + OFFSET_BYTES + length as usize;
+        start = range.end;
+        let bytes = object.get_mut(range).context("it ends inside an entry")?;
+        let entry: Entry<'_> = codec::decode_borrowed(bytes)?;
+        let Some(item) = replace(&entry) else { continue };
+        let encode = |padding: usize| {
+            let body = Packed { length: 0, bytes: &vec![0; padding] };
+            let mut encoded = Vec::new();
+            codec::encode_into(&Entry { id: entry.id, item: item.clone(), body }, &mut encoded);
+            encoded
+        };
+        let padded = encode(bytes.len().saturating_sub(encode(0).len()));
+        ensure!(padded.len() == bytes.len(), "an entry cannot keep its length");
+        bytes.copy_from_slice(&padded);
+    }
+    Ok(())
 }
 
 fn number(bytes: &[u8]) -> Option<u32> {

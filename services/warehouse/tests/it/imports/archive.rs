@@ -257,11 +257,12 @@ fn a_version_that_was_modified_before_forget_is_never_imported() {
     site.write_text("b", "");
     // The first part has been staged when the listing is forgotten.
     site.report("import-versions a b --part 1/2");
-    site.report("forget A");
+    assert!(site.failure("forget A").contains("an unfinished import has staged the listing"));
     let now = Clock::system().wall().0;
     site.write("b", &[json!({"op": "upsert", "sent": now, "listing": stale})]);
     let report = site.report("import-versions a b --part 2/2");
     assert_eq!([&report["forgotten"], &report["rows"]], [1, 0]);
+    assert_eq!(site.report("forget A")["rows"], 0);
     site.write("snapshot", &[stale]);
     let as_of = platbook_chaos_tests::operator::timestamp(now);
     assert_eq!(site.report(&format!("import snapshot --as-of {as_of}"))["listings"], 0);
