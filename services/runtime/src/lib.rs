@@ -23,6 +23,7 @@ mod consumer;
 mod gap;
 mod group;
 pub mod listen;
+pub mod membership;
 mod monitor;
 mod remote;
 mod restorable;
