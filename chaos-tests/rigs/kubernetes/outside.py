@@ -106,7 +106,7 @@ def start(plane: Plane) -> Relay:
     start_kafka()
     secrets = {
         "database": {"url": start_postgresql(plane)},
-        "smtp": {"PLATBOOK_SMTP": f"smtp://{ADDRESS}:{SMTP_PORT}"},
+        "smtp": {"PLATBOOK_SMTP": f"smtp://{ADDRESS}:{SMTP_PORT}?tls=none"},
         "s3": AWS | {"AWS_ENDPOINT_URL": f"http://{ADDRESS}:{S3_PORT}"},
         "sqs": AWS | {"PLATBOOK_ENDPOINT_URL": f"http://{ADDRESS}:{SQS_PORT}"},
         "kafka": {"kafka.properties": "client.id=test\n"},

@@ -6,11 +6,13 @@
 
 mod accounts;
 mod backup;
+mod delivery_log;
 mod entries;
 mod hold;
 mod homes;
 mod links;
 mod notices;
+mod present;
 mod preview;
 mod roster;
 mod sign_in;
@@ -48,9 +50,10 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
             "/v1/users/{user}/searches/{name}",
             put(users::save).get(users::show).delete(users::remove_search),
         )
-        .route("/v1/users/{user}/mails", get(users::delivery_log))
+        .route("/v1/users/{user}/mails", get(delivery_log::show))
         .route("/v1/users/{user}/account", get(accounts::show).put(accounts::save))
         .route("/v1/users/{user}/sessions", delete(accounts::revoke_sessions))
+        .route("/v1/users/{user}/sessions/{id}", delete(accounts::end_session))
         .route("/v1/users/{user}/favourites", get(accounts::favourites))
         .route(
             "/v1/users/{user}/favourites/{id}",
@@ -92,8 +95,8 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         ["u" | "c" | "b", ..] | ["healthz" | "readyz"] => RequiredAccess::Nothing,
         ["metrics"] if matches!(*method, Method::GET | Method::HEAD) => RequiredAccess::Identity,
         ["v1", "users", _, ..] | ["v1", "openapi.json"] => RequiredAccess::Identity,
-        ["v1", "searches", "preview"] => RequiredAccess::Permission(Permission::Read),
-        // Either of two permissions suffices, which `BackEnd` checks.
+        ["v1", "searches", "preview"] => RequiredAccess::Permission(Permission::Browse),
+        // `users` is no permission for a class of routes, so `BackEnd` checks it.
         ["v1", "accounts" | "roster" | "hold"] => RequiredAccess::Identity,
         _ if is_for_back_ends(path) => RequiredAccess::Identity,
         _ => RequiredAccess::Permission(Permission::Operate),

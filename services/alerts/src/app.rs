@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use platbook_client::Client;
 use platbook_runtime::{Assignment, Monitor, Restorable};
-use platbook_server::Clock;
 use platbook_server::last_error::LastError;
 use platbook_server::metrics::{Counter, Gauge};
+use platbook_server::{Clock, Security};
 use tokio::sync::{Semaphore, watch};
 
 use crate::backend::Database;
 use crate::backup::schedule::ScheduleArgs;
+use crate::backup::withdrawals::Recorder;
 use crate::comps::Comps;
 use crate::database::transitions::Due;
 use crate::database::{Result, StateError};
@@ -68,7 +69,11 @@ pub(crate) struct App {
     /// Separate from the outbox's connections, so that a backlog of alerts delays no sign-in.
     pub(crate) sign_in_connections: Arc<Semaphore>,
     pub(crate) home_lookups: Arc<Semaphore>,
+    /// The access file, whose limits also apply to the recipients of emails.
+    pub(crate) security: Security,
     pub(crate) backups: ScheduleArgs,
+    /// Present with `--backup-dir`.
+    pub(crate) withdrawals: Option<Recorder>,
     /// The time of the newest scheduled backup in Unix seconds.
     pub(crate) last_backup: Gauge,
     pub(crate) backup_failures: Counter,

@@ -31,6 +31,7 @@ use crate::model::profile::Profile;
 use crate::model::schedule::Timing;
 use crate::postgres::Postgres;
 use crate::users::entry::{Entry, EntryKind};
+use crate::users::roster;
 use crate::users::saved::SavedSearch;
 
 pub(crate) enum Database {
@@ -195,8 +196,10 @@ operations! {
     remove_entry(user: String, kind: EntryKind, id: String) -> ();
     /// Counts a request for a sign-in link, or returns `false` if it exceeds a rate limit.
     admit_sign_in(address: &str, client: Option<&str>, now: u64) -> bool;
-    /// Stores a link under the hash of its token.
+    /// Stores a link under the hash of its token, until it expires or the user is deleted.
     add_link(user: String, token: String, link: SignInLink) -> ();
+    /// Returns whether a link is stored, even if it has expired.
+    has_link(user: String, token: String) -> bool;
     /// Consumes a link. Returns the account and the page to open, unless the link is invalid.
     sign_in(user: String, token: String, now: u64) -> Option<(Account, Option<String>)>;
 }
@@ -216,6 +219,12 @@ impl Database {
         key: &'static str,
     ) -> Result<Option<T>> {
         Ok(self.metadata_json(key).await?.as_deref().map(serde_json::from_str).transpose()?)
+    }
+
+    /// Returns the text of the console's roster, which is empty if there is none.
+    pub(crate) async fn roster(&self) -> Result<String> {
+        let entry = self.entries(roster::HOLDER.to_string(), EntryKind::Roster).await?.pop();
+        Ok(entry.map(|entry| entry.text).unwrap_or_default())
     }
 
     /// Visits the records of a backup in one snapshot. Must be called on a blocking thread.

@@ -9,7 +9,7 @@ use lettre::message::Mailbox;
 use platbook_client::ClientFlags;
 use platbook_http::SecretUrl;
 use platbook_listing::warnings;
-use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
+use platbook_runtime::listen::{ListenArgs, ListenDefaults, Listener, ServiceStatus};
 use platbook_runtime::{Monitor, Remote, Restorable};
 use platbook_server::last_error::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
@@ -78,8 +78,8 @@ pub struct ServeArgs {
     #[arg(default_value_t = LOG_DAYS)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(LOG_DAYS)))]
     log_text_days: u8,
-    /// Email relay: smtps://USER:PASSWORD@HOST, smtp://HOST:PORT (add ?tls=required for STARTTLS)
-    /// or maildir:PATH [default without --database: the maildir `mailbox` in --data]
+    /// Email relay: smtps://USER:PASSWORD@HOST, smtp://HOST:PORT (STARTTLS unless the host is
+    /// loopback) or maildir:PATH [default without --database: the maildir `mailbox` in --data]
     #[arg(long, value_name = "URL", env = "PLATBOOK_SMTP", value_parser = RelayParser)]
     #[arg(hide_env_values = true, hide_default_value = true)]
     smtp: Option<Relay>,
@@ -151,7 +151,7 @@ fn hash(secret: &str) -> Result<(blake3::Hash, usize), std::convert::Infallible>
 /// store, relay or PostgreSQL server is retried instead.
 pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()> {
     let listener = args.listen.bind(&args.client, Limits::default()).await?;
-    let Some(app) = stop.run_until_cancelled(open(args, &listener.url)).await else {
+    let Some(app) = stop.run_until_cancelled(open(args, &listener)).await else {
         return Ok(());
     };
     let app = Arc::new(app?);
@@ -238,7 +238,8 @@ fn check_lengths(args: &ServeArgs) -> anyhow::Result<()> {
 }
 
 /// Opens the database and creates the clients for the store, the relay and the comps service.
-async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
+async fn open(args: ServeArgs, listener: &Listener) -> anyhow::Result<App> {
+    let listen_url = &listener.url;
     check_lengths(&args)?;
     let database = match &args.database {
         Some(url) => open_postgres(&args, url).await?,
@@ -297,6 +298,8 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         active_searches: Gauge::default(),
         baseline_complete: Gauge::default(),
         has_comps_cursor: watch::Sender::new(false),
+        security: listener.security.clone(),
+        withdrawals: args.backups.recorder()?,
         backups: args.backups,
         sign_in_connections: Arc::new(Semaphore::new(SIGN_IN_CONNECTIONS)),
         home_lookups: Arc::new(Semaphore::new(crate::homes::LOOKUPS_MAX)),

@@ -12,7 +12,6 @@ use platbook_listing::{Price, PriceKind};
 use crate::app::App;
 use crate::comps::Valuation;
 use crate::database::Result;
-use crate::users::entry::EntryKind;
 use crate::users::roster;
 use crate::users::saved::SavedSearch;
 use crate::users::strategy::{Conditions, needs_firm_rents};
@@ -32,8 +31,7 @@ pub(crate) fn uses_firm_rents(saved: &SavedSearch) -> bool {
 
 /// Reads the firm's table of rents, which is empty if it has none.
 pub(crate) async fn firm_rents(app: &App) -> Result<String> {
-    let entry = app.database.entries(roster::HOLDER.to_string(), EntryKind::Roster).await?.pop();
-    Ok(entry.map(|entry| roster::rent_table(&entry.text)).unwrap_or_default())
+    Ok(roster::rent_table(&app.database.roster().await?))
 }
 
 pub(crate) fn judge(saved: &SavedSearch, valuation: &Valuation, firm_rents: &str) -> Verdict {

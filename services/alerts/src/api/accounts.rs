@@ -13,9 +13,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::homes::with_listings;
+use super::suppressions::only_parameter;
 use super::{ApiResult, BackEnd, User, parse_body};
 use crate::app::App;
-use crate::database::accounts::{Account, FAVOURITES_MAX};
+use crate::database::accounts::{Account, FAVOURITES_MAX, SignInLink, ended_session};
 use crate::homes;
 use crate::users::address;
 use crate::users::saved::check_name;
@@ -40,10 +41,17 @@ pub(super) async fn save(
     Ok(Json(app.database.save_account(user, email, now).await?))
 }
 
+/// With `session`, fails if that session has been ended.
 pub(super) async fn show(
     State(app): State<Arc<App>>,
     User(user): User,
+    uri: Uri,
 ) -> ApiResult<Json<Account>> {
+    if let Some(id) = params::raw_value(&uri, "session").map(params::decode).transpose()?
+        && app.database.has_link(user.clone(), ended_session(&id)).await?
+    {
+        return Err(ApiError::new(Code::NotFound, "the session has ended"));
+    }
     let found = app.database.account(user).await?;
     found.map(Json).ok_or_else(|| ApiError::new(Code::NotFound, "no such account"))
 }
@@ -53,6 +61,25 @@ pub(super) async fn revoke_sessions(
     User(user): User,
 ) -> ApiResult<StatusCode> {
     app.database.revoke_sessions(user).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Ends one session, and remembers that until it would have expired. No session survives a restore,
+/// so the backup needs no record of it.
+pub(super) async fn end_session(
+    State(app): State<Arc<App>>,
+    _: BackEnd,
+    User(user): User,
+    Segments(_, id): Segments,
+    uri: Uri,
+) -> ApiResult<StatusCode> {
+    check_name("user", &user)?;
+    check_name("id", &id)?;
+    let expires = only_parameter(&uri, "expires")?.parse::<u64>().ok();
+    let expires = expires.filter(|time| i64::try_from(*time).is_ok());
+    let expires = expires.ok_or_else(|| bad("expires: expected a time in Unix milliseconds"))?;
+    let end = SignInLink { email: String::new(), next: None, expires };
+    app.database.add_link(user, ended_session(&id), end).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

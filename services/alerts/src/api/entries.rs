@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::homes::{Work, with_listings};
 use super::{ApiResult, User, parse_body};
 use crate::app::App;
+use crate::backup::withdrawals::Withdrawal;
 use crate::homes;
 use crate::users::entry::{ENTRIES_MAX, Entry, EntryKind};
 use crate::users::saved::check_name;
@@ -77,6 +78,10 @@ pub(super) async fn remove(
     User(user): User,
     EntryPath { kind, id }: EntryPath,
 ) -> ApiResult<StatusCode> {
+    let withdrawal = kind.is_shared_link(&id).then(|| Withdrawal::shared_link(&user, &id));
     app.database.remove_entry(user, kind, id).await?;
+    if let Some(withdrawal) = withdrawal {
+        withdrawal.record(&app).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

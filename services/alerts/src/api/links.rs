@@ -14,6 +14,7 @@ use platbook_protocol::problem::Code;
 
 use super::ApiResult;
 use crate::app::App;
+use crate::backup::withdrawals::Withdrawal;
 
 pub(super) async fn unsubscribe_form(
     State(app): State<Arc<App>>,
@@ -32,8 +33,17 @@ pub(super) async fn unsubscribe(
     State(app): State<Arc<App>>,
     Segment(link): Segment,
 ) -> ApiResult<Response> {
+    let found = app.database.search_by_link(link.clone()).await?;
     app.database.set_subscribed(link, false).await?;
     app.count_searches().await;
+    if let Some(saved) = found
+        && let Err(error) = Withdrawal::subscription(&saved.user, &saved.name).record(&app).await
+    {
+        let text = "You will no longer receive alerts for this search. This has not reached our \
+                    backup yet, so please repeat it later to make sure that it lasts.";
+        let page = page(&app, "Unsubscribed", text, Some("Repeat"))?;
+        return Ok((error.into_response().status(), page).into_response());
+    }
     page(&app, "Unsubscribed", "You will no longer receive alerts for this search.", None)
 }
 

@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 use super::suppressions::only_parameter;
 use super::{ApiResult, BackEnd, parse_body};
 use crate::app::App;
+use crate::backup::withdrawals::Withdrawal;
 use crate::database::accounts::Account;
-use crate::users::entry::{Entry, EntryKind};
-use crate::users::roster::{BYTES_MAX, HOLDER, version};
+use crate::users::entry::Entry;
+use crate::users::roster::{self, BYTES_MAX, version};
 
 const ACCOUNTS_MAX: usize = 2_000;
 
@@ -39,11 +40,12 @@ pub(super) struct Accounts {
 }
 
 pub(super) async fn show(State(app): State<Arc<App>>, _: BackEnd) -> ApiResult<Json<Roster>> {
-    let entry = app.database.entries(HOLDER.to_string(), EntryKind::Roster).await?.pop();
-    let text = entry.map(|entry| entry.text).unwrap_or_default();
+    let text = app.database.roster().await?;
     Ok(Json(Roster { version: version(&text), text }))
 }
 
+/// Only a change that ends access depends on the backup, so that an administrator can still be
+/// invited to repair it.
 pub(super) async fn replace(
     State(app): State<Arc<App>>,
     _: BackEnd,
@@ -54,10 +56,15 @@ pub(super) async fn replace(
         let detail = format!("the roster exceeds the limit of {BYTES_MAX} bytes");
         return Err(ApiError::new(Code::BodyTooLarge, detail));
     }
+    let old = app.database.roster().await?;
+    let withdrawal = roster::left_after(&old, &text).map(Withdrawal::Roster);
     let entry = Entry::roster(text.clone(), app.clock.wall().0);
-    if !app.database.replace_roster(replaces, entry).await? {
+    if version(&old) != replaces || !app.database.replace_roster(replaces, entry).await? {
         let detail = "the roster has changed; read it again and repeat the change";
         return Err(ApiError::new(Code::PreconditionFailed, detail));
+    }
+    if let Some(withdrawal) = withdrawal {
+        withdrawal.record(&app).await?;
     }
     Ok(Json(Roster { version: version(&text), text }))
 }

@@ -1,8 +1,7 @@
-//! Handlers for a user's saved searches and delivery log.
+//! Handlers for a user's saved searches.
 //!
-//! A caller with a ZIP limit can save only searches that name permitted ZIPs. The same user may
-//! also have searches outside the limit, saved by a back end; their emails are hidden from that
-//! caller.
+//! A caller with a ZIP limit can save only searches that name permitted ZIPs. The limit is applied
+//! again to every email, because it may be narrowed later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use tokio::sync::watch;
 
 use super::{ApiResult, User};
 use crate::app::App;
+use crate::backup::withdrawals::Withdrawal;
 use crate::database::accounts;
 use crate::database::searches::{self, SaveOutcome, SaveRequest, UserSearch};
 use crate::model::schedule;
@@ -26,8 +26,6 @@ use crate::users::saved::{EventKind, Frequency, SavedSearch};
 
 /// How long saving a search waits for the first position in the change stream.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of delivery log entries in a response.
-const LOG_ENTRIES_MAX: usize = 100;
 
 pub(super) async fn save(
     State(app): State<Arc<App>>,
@@ -78,6 +76,9 @@ pub(super) async fn save(
         app.database.queue_email(email, now).await?;
     }
     app.count_searches().await;
+    if saved.refinements.paused {
+        Withdrawal::pause(&user, &name).record(&app).await?;
+    }
     Ok(Json(saved.to_json()))
 }
 
@@ -107,7 +108,7 @@ async fn wait_for_position(has_position: &watch::Sender<bool>, source: &str) -> 
     }
 }
 
-fn is_permitted(reader: &Reader, saved: &SavedSearch) -> bool {
+pub(super) fn is_permitted(reader: &Reader, saved: &SavedSearch) -> bool {
     !reader.is_limited()
         || saved.filter().is_ok_and(|filter| reader.check(&filter.criteria.zips).is_ok())
 }
@@ -163,47 +164,15 @@ pub(super) async fn remove_user(
 }
 
 async fn remove(app: &App, user: String, name: Option<String>) -> ApiResult<usize> {
+    let withdrawal = match &name {
+        Some(name) => Withdrawal::search(&user, name),
+        None => Withdrawal::user(&user),
+    };
     let count = app.database.delete(user, name).await?;
     app.count_searches().await;
+    // Even if nothing was found, because this may repeat a request that missed the backup.
+    withdrawal.record(app).await?;
     Ok(count)
-}
-
-pub(super) async fn delivery_log(
-    State(app): State<Arc<App>>,
-    User(user): User,
-    reader: Reader,
-) -> ApiResult<Json<Value>> {
-    let mut entries = app.database.delivery_log(user.clone(), LOG_ENTRIES_MAX).await?;
-    if reader.is_limited() {
-        let mut searches = app.database.user_searches(user).await?;
-        searches.retain(|one| is_permitted(&reader, &one.saved));
-        entries.retain(|entry| searches.iter().any(|one| was_sent_by(entry, &one.saved)));
-        entries.iter_mut().for_each(hide_comparables);
-    }
-    if reader.check_back_end().is_err() {
-        entries.iter_mut().for_each(hide_confirmation_link);
-    }
-    Ok(Json(json!({"mails": entries})))
-}
-
-/// Identifies a log entry's search by the link in its text. A name can be reused; a link cannot.
-fn was_sent_by(entry: &Value, saved: &SavedSearch) -> bool {
-    entry["text"].as_str().is_some_and(|text| text.contains(&saved.link))
-}
-
-/// Clears the text of a confirmation email, whose link only the owner of the address may know.
-fn hide_confirmation_link(entry: &mut Value) {
-    if entry["listings"].as_array().is_none_or(Vec::is_empty) {
-        entry["text"] = "".into();
-    }
-}
-
-/// Clears the text of an opportunity email, whose comparables may lie in other ZIPs.
-fn hide_comparables(entry: &mut Value) {
-    let mut listings = entry["listings"].as_array().into_iter().flatten();
-    if listings.any(|listing| listing["because"]["kind"] == "opportunity") {
-        entry["text"] = "".into();
-    }
 }
 
 fn not_found() -> ApiError {

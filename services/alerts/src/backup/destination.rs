@@ -1,4 +1,5 @@
-//! The operations on `--backup-dir`, which is a directory or a bucket. All of them block.
+//! The operations on `--backup-dir`, which is a directory or a bucket. All of them block,
+//! except those of [`Destination::reader`].
 
 use std::fs::{self, File};
 use std::io::{Seek, Write};
@@ -69,6 +70,26 @@ impl Destination {
                 let chunks = ReaderStream::with_capacity(source, CHUNK_BYTES);
                 upload(bucket, backup.name().into(), chunks.err_into()).await
             }),
+        }
+    }
+
+    /// Creates or replaces a small file durably. Its name may have folders.
+    pub(super) fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        self.check_mount()?;
+        match self.clone() {
+            Destination::Directory(dir) => Ok(directory::put(&dir, Path::new(name), &bytes)?),
+            Destination::Bucket(bucket) => {
+                let key = name.into();
+                wait(async move { Ok(bucket.put(&key, bytes.into()).await.map(drop)?) })
+            }
+        }
+    }
+
+    /// Returns the location as a store to read from.
+    pub(super) fn reader(&self) -> Result<Arc<dyn ObjectStore>> {
+        match self {
+            Destination::Directory(dir) => Ok(Location::Directory(dir.clone()).open()?),
+            Destination::Bucket(bucket) => Ok(bucket.clone()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The files in `--backup-dir`. Their names carry the schedule across restarts.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use platbook_server::durable;
@@ -73,6 +74,23 @@ pub(super) fn remove_partial(dir: &Path) -> io::Result<()> {
 
 pub(super) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Writes the file `name` durably, with its folders. `dir` itself is not created, because it is
+/// missing only if the backup is.
+pub(super) fn put(dir: &Path, name: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut folder = dir.to_owned();
+    for part in name.parent().into_iter().flatten() {
+        folder.push(part);
+        match fs::DirBuilder::new().mode(0o700).create(&folder) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            // The request that created it may not have synced it yet.
+            _ => durable::sync_parent(&folder)?,
+        }
+    }
+    let mut file = NamedTempFile::with_prefix_in(PARTIAL, folder)?;
+    file.write_all(bytes)?;
+    publish(file, &dir.join(name))
 }
 
 /// Renames a finished file durably. It remains readable only by its owner.

@@ -23,6 +23,16 @@ struct Header {
     at: u64,
 }
 
+impl Header {
+    fn parse(line: &[u8]) -> anyhow::Result<Header> {
+        let header: Header = serde_json::from_slice(line)
+            .map_err(|_| anyhow!("expected an uncompressed file from `platbook alerts backup`"))?;
+        let found = header.platbook_alerts_backup;
+        ensure!(found <= FORMAT, "backup format {found} is newer than {FORMAT}; upgrade Platbook");
+        Ok(header)
+    }
+}
+
 #[derive(Deserialize, Serialize)]
 struct Trailer {
     checksum: String,
@@ -36,6 +46,19 @@ pub(crate) struct Counts {
     favourites: u64,
     entries: u64,
     suppressions: u64,
+}
+
+impl Counts {
+    pub(super) fn add(&mut self, record: &Record) {
+        match record {
+            Record::Search(_) => self.searches += 1,
+            Record::Account { .. } => self.accounts += 1,
+            Record::Favourite { .. } => self.favourites += 1,
+            Record::Suppression { .. } => self.suppressions += 1,
+            Record::Entry { .. } => self.entries += 1,
+            Record::Home(_) | Record::Reported { .. } => {}
+        }
+    }
 }
 
 impl fmt::Display for Counts {
@@ -70,22 +93,27 @@ pub(super) fn write_records(
     Ok(out.flush()?)
 }
 
+fn next_line(input: &mut impl BufRead) -> anyhow::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    input.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    line.truncate(line.trim_ascii_end().len());
+    Ok(line)
+}
+
+/// Returns the time of a backup in Unix milliseconds.
+pub(super) fn time(input: impl Read) -> anyhow::Result<u64> {
+    Ok(Header::parse(&next_line(&mut BufReader::new(input))?)?.at)
+}
+
 /// Visits every record. The records are valid only if this function then succeeds.
 pub(crate) fn read(
     input: impl Read,
     mut visit: impl FnMut(Record) -> database::Result<()>,
 ) -> anyhow::Result<Counts> {
     let mut input = BufReader::new(input);
-    let mut next_line = || {
-        let mut line = Vec::new();
-        input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-        line.truncate(line.trim_ascii_end().len());
-        anyhow::Ok(line)
-    };
+    let mut next_line = || next_line(&mut input);
     let mut line = next_line()?;
-    let Header { platbook_alerts_backup: found, .. } = serde_json::from_slice(&line)
-        .map_err(|_| anyhow!("expected an uncompressed file from `platbook alerts backup`"))?;
-    ensure!(found <= FORMAT, "backup format {found} is newer than {FORMAT}; upgrade Platbook");
+    Header::parse(&line)?;
     let mut hasher = blake3::Hasher::new();
     let mut counts = Counts::default();
     for number in 2_u64.. {
@@ -102,14 +130,7 @@ pub(crate) fn read(
         }
         let record = record
             .with_context(|| format!("the backup is truncated or corrupt at line {number}"))?;
-        match record {
-            Record::Search(_) => counts.searches += 1,
-            Record::Account { .. } => counts.accounts += 1,
-            Record::Favourite { .. } => counts.favourites += 1,
-            Record::Suppression { .. } => counts.suppressions += 1,
-            Record::Entry { .. } => counts.entries += 1,
-            Record::Home(_) | Record::Reported { .. } => {}
-        }
+        counts.add(&record);
         visit(record)?;
     }
     Ok(counts)

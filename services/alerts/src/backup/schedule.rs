@@ -12,6 +12,7 @@ use platbook_server::metrics::Page;
 
 use super::copier::Copier;
 use super::destination::Destination;
+use super::withdrawals::Recorder;
 use crate::app::App;
 use crate::backend::Database;
 use crate::database;
@@ -73,6 +74,11 @@ impl ScheduleArgs {
              with the same {flag}, or choose another --backup-dir to start without saved searches"
         );
         Ok(())
+    }
+
+    /// Returns the writer of the record of withdrawals, if there are backups.
+    pub(crate) fn recorder(&self) -> anyhow::Result<Option<Recorder>> {
+        self.backup_dir.as_deref().map(Recorder::open).transpose()
     }
 
     fn interval(&self) -> Duration {

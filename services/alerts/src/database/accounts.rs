@@ -36,6 +36,15 @@ pub(crate) fn random_secret() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
+/// Returns the token under which the end of a session is stored among the sign-in links, which
+/// likewise expire, migrate and stay out of backups.
+///
+/// Nobody can sign in with it, and thereby remove it: the start of a token names its user, and no
+/// user's name has a control character.
+pub(crate) fn ended_session(id: &str) -> String {
+    format!("\n{id}")
+}
+
 /// Returns the form in which the token of a sign-in link is stored.
 pub(crate) fn token_hash(token: &str) -> String {
     blake3::hash(token.as_bytes()).to_string()

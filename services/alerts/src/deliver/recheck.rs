@@ -9,6 +9,9 @@
 //! [`crate::database::recipients`]. [`Checker::render`] reads the listings when a connection is
 //! free, so that a backlog does not make it read them again.
 //!
+//! The recipient's access is checked with the listings: a former member gets none, and a user whose
+//! ZIP limit was narrowed gets those within it. Their searches stay, and resume with their access.
+//!
 //! The check fails closed. If anything that it needs is unavailable, the email waits.
 
 use std::collections::HashMap;
@@ -28,6 +31,7 @@ use crate::model::schedule;
 use crate::render::compose;
 use crate::render::listings::Listings;
 use crate::render::select::{Draft, Selection, select};
+use crate::users::roster::Roster;
 use crate::users::saved::{Frequency, SavedSearch};
 
 /// How long a read can be used for rendering, and how long a message can wait for the relay.
@@ -71,19 +75,29 @@ impl Checked {
 pub(crate) struct Batch {
     emails: Vec<(u64, Arc<Email>)>,
     reads: OnceCell<Option<Reads>>,
-    listings: Mutex<Option<(Instant, Arc<Listings>)>>,
+    recent: Mutex<Option<(Instant, Arc<Recent>)>>,
+}
+
+/// The reads that are valid only for [`VALID_FOR`].
+struct Recent {
+    listings: Listings,
+    /// `None` if it cannot be read.
+    roster: OnceCell<Option<Roster>>,
 }
 
 impl Batch {
     pub(crate) fn new(emails: Vec<(u64, Arc<Email>)>) -> Batch {
-        Batch { emails, reads: OnceCell::new(), listings: Mutex::default() }
+        Batch { emails, reads: OnceCell::new(), recent: Mutex::default() }
     }
 
-    /// Returns the listings that other emails have just read.
-    fn listings(&self, app: &Arc<App>) -> Arc<Listings> {
-        let mut recent = self.listings.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Returns what other emails have just read.
+    fn recent(&self, app: &Arc<App>) -> Arc<Recent> {
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         recent.take_if(|(started, _)| started.elapsed() > VALID_FOR);
-        let new = || Arc::new(Listings::new(&app.client, Some(app.clone())));
+        let new = || {
+            let listings = Listings::new(&app.client, Some(app.clone()));
+            Arc::new(Recent { listings, roster: OnceCell::new() })
+        };
         recent.get_or_insert_with(|| (Instant::now(), new())).1.clone()
     }
 }
@@ -197,8 +211,12 @@ impl Checker {
         if queued.is_confirmation() {
             return Ok((queued.clone(), None));
         }
+        let recent = batch.recent(app);
+        if !self.may_receive(&recent, queued).await? {
+            return Err(Obstacle::Empty(admitted.receipt.clone()));
+        }
         let recipient = admitted.mail.recipient(&origin.saved, app.clock.wall().0);
-        let mut selection = self.select(batch, queued, origin, &recipient).await?;
+        let mut selection = self.select(&recent.listings, queued, origin, &recipient).await?;
         let deferred = std::mem::take(&mut selection.deferred);
         let mut receipt = Receipt { deferred, ..admitted.receipt.clone() };
         // A digest would keep the deferred part for a day or a week, so all of it waits.
@@ -225,9 +243,26 @@ impl Checker {
         }
     }
 
+    /// Returns whether the site's present members include the recipient of an alert.
+    async fn may_receive(&self, recent: &Recent, alert: &Email) -> Result<bool, Obstacle> {
+        let database = &self.app.database;
+        let read = || async {
+            let roster = database.roster().await.and_then(|text| Ok(Roster::parse(&text)?));
+            roster.map_err(|error| self.database_failed(error)).ok()
+        };
+        let roster = recent.roster.get_or_init(read).await.as_ref().ok_or(Obstacle::Unavailable)?;
+        // A public site may have millions of users, and is spared a read for each email.
+        if !roster.is_private() {
+            return Ok(true);
+        }
+        let account = database.account(alert.user.clone()).await;
+        let account = account.map_err(|error| self.database_failed(error))?;
+        Ok(roster.may_receive(&alert.to, account.as_ref()))
+    }
+
     async fn select(
         &self,
-        batch: &Batch,
+        listings: &Listings,
         queued: &Email,
         Origin { search, saved, .. }: &Origin,
         recipient: &Recipient<'_>,
@@ -236,13 +271,12 @@ impl Checker {
         let failed = |error| self.database_failed(error);
         let draft = Draft {
             saved,
+            reach: &self.app.security.reach(&saved.user),
             pending: self.pending(saved, queued).await.map_err(failed)?,
             overflow: overflow(queued),
             reported: &self.reported(*search, queued).await.map_err(failed)?,
         };
-        let listings = batch.listings(&self.app);
-        let selection =
-            select(&listings, self.app.comps.as_ref(), &draft, &filter, recipient).await;
+        let selection = select(listings, self.app.comps.as_ref(), &draft, &filter, recipient).await;
         selection.map_err(|error| {
             tracing::warn!(%error, "cannot check the listings of an email; it stays queued");
             Obstacle::Unavailable

@@ -23,9 +23,9 @@ const SUBMISSIONS_PORT: u16 = 465;
 /// The destination of outgoing email.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Relay {
-    /// An SMTP server: `smtp://HOST` (unencrypted), `smtp://HOST?tls=required` (STARTTLS) or
-    /// `smtps://HOST` (implicit TLS), each with optional `USER:PASSWORD@` and `:PORT`. A password
-    /// for a remote host implies STARTTLS.
+    /// An SMTP server: `smtp://HOST` (STARTTLS) or `smtps://HOST` (implicit TLS), each with
+    /// optional `USER:PASSWORD@` and `:PORT`. `smtp://` is unencrypted for a loopback host without
+    /// `?tls=required`, and with `?tls=none`.
     Smtp(String),
     /// A local maildir: `maildir:PATH`.
     Maildir(PathBuf),
@@ -34,7 +34,7 @@ pub enum Relay {
 /// An invalid relay URL. The message does not repeat the URL.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}; expected smtp://[USER:PASSWORD@]HOST[:PORT][?tls=required], \
+    "{0}; expected smtp://[USER:PASSWORD@]HOST[:PORT][?tls=required|none], \
      smtps://[USER:PASSWORD@]HOST[:PORT] or maildir:PATH"
 )]
 pub struct BadRelay(&'static str);
@@ -129,12 +129,16 @@ impl FromStr for Endpoint {
             .map_err(|_| BadRelay("invalid host or port"))?;
         let host = url.host_str().ok_or(BadRelay("the host is missing"))?;
         let host = host.trim_matches(['[', ']']);
-        let has_remote_password = credentials.is_some() && !is_loopback(host);
+        let is_remote = !is_loopback(host);
         let tls = url.query_pairs().find(|(name, _)| name.ends_with("tls"));
         let tls = tls.as_ref().map(|(name, value)| (&**name, &**value));
         let (encryption, default_port) = match (scheme, tls) {
-            ("smtp", None) if has_remote_password => (Encryption::StartTls, SMTP_PORT),
-            ("smtp", None) => (Encryption::None, SMTP_PORT),
+            // Whoever can read a sign-in link on its way can use it.
+            ("smtp", None) if is_remote => (Encryption::StartTls, SMTP_PORT),
+            ("smtp", Some(("tls", "none"))) if is_remote && credentials.is_some() => {
+                return Err(BadRelay("a password for a remote relay requires TLS"));
+            }
+            ("smtp", None | Some(("tls", "none"))) => (Encryption::None, SMTP_PORT),
             ("smtp", Some(("tls", "required"))) => (Encryption::StartTls, SUBMISSION_PORT),
             (_, None | Some(("tls", "required"))) => (Encryption::Implicit, SUBMISSIONS_PORT),
             _ => return Err(BadRelay("unsupported TLS option")),
@@ -162,7 +166,11 @@ mod tests {
     #[test]
     fn the_url_selects_encryption_and_port() {
         for (url, expected) in [
-            ("smtp://relay", ("relay", 25, Encryption::None)),
+            ("smtp://relay", ("relay", 25, Encryption::StartTls)),
+            ("smtp://10.0.0.1", ("10.0.0.1", 25, Encryption::StartTls)),
+            ("smtp://localhost.example", ("localhost.example", 25, Encryption::StartTls)),
+            ("smtp://relay?tls=none", ("relay", 25, Encryption::None)),
+            ("smtp://127.0.0.1", ("127.0.0.1", 25, Encryption::None)),
             ("smtp://[::1]:2525/client.example", ("::1", 2525, Encryption::None)),
             ("smtp://a:b@relay?tls=required", ("relay", 587, Encryption::StartTls)),
             ("smtp://a:b@relay", ("relay", 25, Encryption::StartTls)),
@@ -208,6 +216,8 @@ mod tests {
             "smtp://a:hunter2%ff@relay",
             "smtp://a:hunter2@relay:99999",
             "smtp://a:hunter2@relay?tls=opportunistic",
+            "smtp://a:hunter2@relay?tls=none",
+            "smtps://a:hunter2@relay?tls=none",
             "smtp://a:hunter2@relay?starttls=true",
         ] {
             let error = url.parse::<Relay>().expect_err(url);

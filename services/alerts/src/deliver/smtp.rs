@@ -59,6 +59,10 @@ enum Stage {
     Message,
 }
 
+const TLS_REMEDY: &str = "; email to another host must be encrypted: give the relay a certificate \
+                          that this host trusts (see SSL_CERT_FILE), or add ?tls=none to --smtp if \
+                          the network between them is trusted";
+
 impl Stage {
     fn name(self) -> &'static str {
         match self {
@@ -134,6 +138,9 @@ impl Stage {
         };
         let text: String = text.chars().take(REASON_CHARS_MAX).collect();
         failure.reason = format!("SMTP {} failed: {text}", self.name());
+        if self == Stage::StartTls {
+            failure.reason += TLS_REMEDY;
+        }
         failure.is_timeout = matches!(error, SmtpError::Io(io) if io.kind() == ErrorKind::TimedOut);
         // Only a rejection proves that the message was not accepted.
         failure.is_in_doubt = self == Stage::Message && reply.is_none_or(|reply| reply.code < 400);

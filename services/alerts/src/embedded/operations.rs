@@ -396,14 +396,17 @@ impl Embedded {
         self.state.write(move |write| accounts::add_link(write, &user, &token, &link)).await
     }
 
+    pub(crate) async fn has_link(&self, user: String, token: String) -> Result<bool> {
+        self.state.read(move |read| accounts::has_link(read, &user, &token)).await
+    }
+
     pub(crate) async fn sign_in(
         &self,
         user: String,
         token: String,
         now: u64,
     ) -> Result<Option<(Account, Option<String>)>> {
-        let key = (user.clone(), token.clone());
-        if !self.state.read(move |read| accounts::has_link(read, &key.0, &key.1)).await? {
+        if !self.has_link(user.clone(), token.clone()).await? {
             return Ok(None);
         }
         let sign_in = move |write: &WriteTransaction| {

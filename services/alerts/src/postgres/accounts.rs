@@ -97,12 +97,18 @@ impl Postgres {
         link: SignInLink,
     ) -> Result<()> {
         let mut session = self.begin().await?;
-        let sql = "INSERT INTO sign_in_links VALUES ($1, $2, $3, $4)";
+        let sql = "INSERT INTO sign_in_links VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
         let json = serde_json::to_string(&link)?;
         session
             .execute(sql, &[&user, &token_hash(&token), &link.expires.cast_signed(), &json])
             .await?;
         session.commit().await
+    }
+
+    pub(crate) async fn has_link(&self, user: String, token: String) -> Result<bool> {
+        let sql = "SELECT FROM sign_in_links WHERE user_id = $1 AND hash = $2";
+        let row = self.session().await?.optional(sql, &[&text(&user), &token_hash(&token)]).await?;
+        Ok(row.is_some())
     }
 
     pub(crate) async fn sign_in(

@@ -202,7 +202,7 @@ fn facts(listing: &Listing<'_>) -> String {
 }
 
 /// Returns the address, with the listing's IDs if the address does not name a house.
-fn identify(id: &str, listing: &Listing<'_>) -> String {
+pub(crate) fn identify(id: &str, listing: &Listing<'_>) -> String {
     let address = listing.address();
     if address.number.is_some() && address.street.is_some() {
         return address.to_string();

@@ -13,6 +13,7 @@ use platbook_criteria::Filter;
 use platbook_criteria::background::Background;
 use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
+use platbook_server::Reach;
 use tokio::time::Instant;
 
 use crate::comps::{Comps, Valuation};
@@ -38,6 +39,8 @@ const OTHER_VALUATIONS_TIMEOUT: Duration = Duration::from_secs(2);
 /// What an email is selected from.
 pub(crate) struct Draft<'a> {
     pub(crate) saved: &'a SavedSearch,
+    /// The ZIPs that the access file leaves to the search's user today.
+    pub(crate) reach: &'a Reach,
     pub(crate) pending: Vec<&'a (String, Notification)>,
     /// The number of further notifications that were only counted.
     pub(crate) overflow: usize,
@@ -119,7 +122,7 @@ pub(crate) async fn select(
             let Some(Stored { body, settled }) = stored else { continue };
             let listing = read(&body);
             let settled = settled.as_ref();
-            if includes_zip(filter, listing.zip()) {
+            if includes_zip(filter, listing.zip()) && draft.reach.includes(listing.zip().as_str()) {
                 selector.consider(id, listing.zip(), event, listing, &body, settled).await?;
             } else if let Some(current) =
                 listings.client().get(id.as_str()).await.map_err(shared)?
@@ -161,7 +164,7 @@ struct Selector<'a> {
 }
 
 impl Selector<'_> {
-    /// Adds a listing if it is public and still meets the criteria.
+    /// Adds a listing if it is public, within the user's reach and still meets the criteria.
     async fn consider(
         &mut self,
         id: &str,
@@ -171,6 +174,9 @@ impl Selector<'_> {
         body: &[u8],
         settled: Option<&Profile>,
     ) -> Read<()> {
+        if !self.draft.reach.includes(zip.as_str()) {
+            return Ok(());
+        }
         let keywords = &self.draft.saved.refinements.keywords;
         let home = (zip, listing.home());
         let Some(listing) = listing.into_public() else { return Ok(()) };
@@ -349,7 +355,7 @@ impl Selector<'_> {
             valuation.qualifies_for(self.draft.saved)
                 && valuation.asking_price == listing.list_price()
         })?;
-        Some(limit_comparables(valuation, self.draft.saved, self.filter))
+        Some(limit_comparables(valuation, self.draft.saved, self.filter, self.draft.reach))
     }
 
     /// Returns the valuation if the listing is an opportunity for another search of the recipient.
@@ -388,12 +394,19 @@ impl Selector<'_> {
                 && matches!(judge(saved, &valuation, rents), Verdict::Meets(_))
         });
         self.flagging.extend(searches.iter().map(|(saved, ..)| saved.name.clone()));
-        searches.first().map(|(saved, filter, _)| limit_comparables(valuation, saved, filter))
+        let (saved, filter, _) = searches.first()?;
+        Some(limit_comparables(valuation, saved, filter, self.draft.reach))
     }
 }
 
 /// Keeps the best comparables that a search may show.
-fn limit_comparables(mut valuation: Valuation, saved: &SavedSearch, filter: &Filter) -> Valuation {
+fn limit_comparables(
+    mut valuation: Valuation,
+    saved: &SavedSearch,
+    filter: &Filter,
+    reach: &Reach,
+) -> Valuation {
+    valuation.comparables.retain(|home| reach.includes(home.zip.as_deref().unwrap_or_default()));
     if saved.is_zip_limited {
         valuation.comparables.retain(|home| {
             let zip = home.zip.as_deref().and_then(Zip::try_parse);
@@ -434,7 +447,13 @@ mod tests {
         let saved = saved.unwrap();
         let choose = async |pending: &[(String, Notification)]| {
             let pending = pending.iter().collect();
-            let draft = Draft { saved: &saved, pending, overflow: 0, reported: &HashMap::new() };
+            let draft = Draft {
+                saved: &saved,
+                reach: &Reach::Everywhere,
+                pending,
+                overflow: 0,
+                reported: &HashMap::new(),
+            };
             let listings = Listings::new(&client, None);
             let filter = saved.filter().unwrap();
             select(&listings, None, &draft, &filter, &Recipient::default()).await.unwrap()

@@ -28,6 +28,12 @@ impl EntryKind {
     pub(crate) const ABOUT_HOMES: [EntryKind; 3] =
         [EntryKind::Notes, EntryKind::Dismissals, EntryKind::Valuations];
 
+    /// Returns whether the entry with this ID is one of the console's shared links, which works for
+    /// as long as the entry exists.
+    pub(crate) fn is_shared_link(self, id: &str) -> bool {
+        self == EntryKind::Visits && id.starts_with("link-")
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             EntryKind::Notes => "notes",
@@ -54,7 +60,7 @@ pub(crate) struct Entry {
     pub(crate) text: String,
     price: Option<u64>,
     /// In Unix milliseconds.
-    updated: u64,
+    pub(crate) updated: u64,
 }
 
 impl Entry {

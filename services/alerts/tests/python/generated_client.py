@@ -51,6 +51,7 @@ request = models.LinkRequest(email="ada@example.com", url="https://example.com/{
 token = call("issue_link", body=request, status=202).token
 assert call("sign_in", body=models.SignIn(token=token)).email == "ada@example.com"
 assert call("save_account", "ada", body=models.AccountRequest()) == call("get_account", "ada")
+call("end_session", "ada", "one", expires=2**50, status=204)
 call("revoke_sessions", "ada", status=204)
 assert len(call("list_accounts", email="ada@example.com").accounts) == 1
 assert call("replace_roster", body=models.RosterChange("", "{}")) == call("get_roster")

@@ -168,7 +168,12 @@ async fn tls_is_verified_and_never_downgraded() {
         ("implicit", "smtps://ada:hunter2%2F%2B@HOST", "ca", None),
         ("starttls", "smtp://ada:hunter2@HOST?tls=required", "ca", Some("AUTH failed: 535")),
         ("starttls", "smtp://ada:hunter2/+@HOST?tls=required", "other", Some("certificate")),
-        ("", "smtp://HOST?tls=required", "ca", Some("STARTTLS is not supported")),
+        (
+            "",
+            "smtp://HOST?tls=required",
+            "ca",
+            Some("not supported by the relay; email to another"),
+        ),
     ];
     for (case, (mode, url, ca, error)) in cases.into_iter().enumerate() {
         let dir = dir.path().join(case.to_string());

@@ -54,7 +54,7 @@ async fn work_and_alerts_follow_a_home_whose_listing_is_deleted_even_through_a_b
     alerts.expect_listings("ada/favourites", &["a0", "a1"]).await;
     put(&store, "b2", "Active", 5_000).await;
     put(&store, "a2", "Active", 5_000).await;
-    let text = alerts.expect_events("ada", "a1:status a2:status").await;
+    let text = alerts.expect_events("ada", "a2:status").await;
     assert!(text.starts_with("Back on the market: $5,000"), "{text}");
 
     run(dir, &format!("backup --alerts http://{} --to backup", alerts.address)).unwrap();

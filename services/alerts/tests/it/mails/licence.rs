@@ -128,6 +128,18 @@ async fn after_a_relay_outage_emails_show_only_what_is_still_permitted() {
     // The home was never shown, so another listing of it is still news.
     write(&cluster, &[home("deleted", "deleted", json!({"ListingKey": "relisted"}))]).await;
     alerts.expect_events("deleted", "relisted:new").await;
+
+    // The log follows the choices that sellers make after an email.
+    let withheld = home("several", "other", json!({"InternetAddressDisplayYN": false}));
+    write(&cluster, &[hidden("control", "control"), withheld]).await;
+    client(&cluster).delete("relisted").await.unwrap();
+    for (user, listed) in [("control", 0), ("several", 1), ("deleted", 0)] {
+        let entry = alerts.get(&format!("/v1/users/{user}/mails")).await["mails"][0].take();
+        assert!(entry["withheld"] == true && !entry.to_string().contains("Street"), "{entry}");
+        assert_eq!(entry["listings"].as_array().unwrap().len(), listed, "{entry}");
+    }
+    let text = alerts.expect_events("address", "address:new").await;
+    assert!(text.contains("Sample Realty"), "it was sent without the address: {text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,4 +172,6 @@ async fn an_email_is_checked_after_a_stall_and_waits_for_an_unreachable_store() 
     assert_eq!(drain(&alerts).await.1, ["control"]);
     assert_eq!(alerts.metric("delayed_total").await, 0.0, "waiting uses up no attempt");
     assert_eq!(alerts.metric("in_flight").await, 0.0);
+    cluster.router.kill().unwrap();
+    assert_eq!(alerts.status("GET /v1/users/control/mails").await, 503);
 }

@@ -125,7 +125,7 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     assert!(text.contains("% below market value\nOpportunity: $360,000\n"), "{text}");
     assert!(text.contains("Market value $") && text.contains("appraisal"), "{text}");
     assert!(text.contains(" as of 20") && text.contains("Leased land"), "{text}");
-    assert_eq!(text.matches(": sold for $").count(), 3, "{text}");
+    assert!(!text.contains(": sold for $"), "the log cannot check comparables: {text}");
     let mut mails = alerts.relay.mails();
     mails.retain(|mail| mail["headers"]["x-to"] == "ada@example.com");
     assert_eq!(json!(mails).to_string().matches("<li>").count(), 3);

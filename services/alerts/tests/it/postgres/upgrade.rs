@@ -62,8 +62,10 @@ async fn the_stored_sample_of_format_6_sends_its_draft_and_its_held_match_and_kn
         client(&site.cluster).put(id, body.replace("Main", street)).await.unwrap();
     }
     let alerts = site.alerts(&[]).await;
-    alerts.expect_events("ada", "A:new B:new C:new").await;
+    alerts.expect_events("ada", "B:new C:new").await;
     alerts.expect_listings("ada/entries/notes", &["B", "A"]).await;
+    // The log shows a listing only while the store has it.
+    client(&site.cluster).put("A", home("10001", 350_000, "")).await.unwrap();
     let first = &alerts.get("/v1/users/ada/mails").await["mails"][2];
     assert_eq!(first["listings"][0]["shown"]["price"], 350_000);
     assert!(alerts.get("/v1/users/ada/searches/budget").await["strategy"].is_string());
