@@ -142,7 +142,9 @@ impl Files {
 
     /// Removes the copies of all listings that the store lacks, and returns how many had some.
     pub(crate) async fn remove_orphans(&self, client: &Client) -> Result<usize> {
-        self.location.remove_partial_files().await?;
+        if let Err(error) = self.location.remove_partial_files().await {
+            tracing::warn!("{:#}", anyhow::Error::from(error));
+        }
         let mut copied = SpillWriter::<0>::create(&std::env::temp_dir())?;
         let mut files = self.storage.list(Some(&Path::from(self.source.as_str())));
         while let Some(file) = files.try_next().await? {

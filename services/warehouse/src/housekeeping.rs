@@ -58,8 +58,10 @@ pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
         ranges_in(&table, &mut open_state(&table).await?, &[ranges::ALL]).await?;
     }
     let done = maintain(&table, Selection::Small, slots).await?;
-    if slots.first == ranges::ALL.first {
-        args.at.remove_partial_files().await?;
+    if slots.first == ranges::ALL.first
+        && let Err(error) = args.at.remove_partial_files().await
+    {
+        tracing::warn!("{:#}", anyhow::Error::from(error));
     }
     if let Some(version) = checkpoint(&mut table, 1).await? {
         tracing::error!("{}", audit::describe(version));

@@ -25,7 +25,9 @@ pub(super) enum Store {
 
 /// Drops the quarantined messages about a listing, unless it is live.
 pub(super) async fn clear(flags: &ClientFlags, id: &ListingId) -> anyhow::Result<Store> {
-    if is_absent(&flags.config).await {
+    let is_named = flags.config.router != ClientConfig::default().router;
+    // The client would retry until its deadline.
+    if !is_named && !is_listening(&flags.config.router).await {
         return Ok(Store::Unknown);
     }
     let admin = flags.connect()?.admin();
@@ -36,6 +38,8 @@ pub(super) async fn clear(flags: &ClientFlags, id: &ListingId) -> anyhow::Result
             Err(Error::Refused(problem)) if problem.status == FORBIDDEN => {
                 return Ok(Store::Unknown);
             }
+            // Any program may listen at the default address.
+            Err(_) if !is_named && dropped == 0 => return Ok(Store::Unknown),
             found => found?,
         };
         if found.live {
@@ -57,9 +61,7 @@ pub(super) async fn clear(flags: &ClientFlags, id: &ListingId) -> anyhow::Result
     }
 }
 
-/// Returns whether no router was named, and none listens at the default address.
-async fn is_absent(config: &ClientConfig) -> bool {
-    let default = ClientConfig::default().router;
-    let connect = TcpStream::connect(default.trim_start_matches("http://"));
-    config.router == default && !matches!(timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)))
+async fn is_listening(url: &str) -> bool {
+    let connect = TcpStream::connect(url.trim_start_matches("http://"));
+    matches!(timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)))
 }
