@@ -19,12 +19,14 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use platbook_api::ApiError;
 use platbook_criteria::bad;
 use platbook_protocol::problem::Code;
 use platbook_server::blocking::blocking;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use self::job::{DIRECTORY_PREFIX, Files};
 use self::state::{Outcome, Stage, State, Upload, outdated};
@@ -37,6 +39,9 @@ const STATE_FILE: &str = "uploads.json";
 /// A copy of the history, which has the mappings. Unlike the state, it does not depend on other
 /// files, so `platbook serve` can back it up and restore it alone.
 const MAPPINGS_FILE: &str = "mappings.json";
+/// How long an upload stays after its last change. Its file may have listings that must be erased.
+const IDLE_MAX: Duration = Duration::from_hours(7 * 24);
+const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 
 pub(super) struct Uploads {
     dir: PathBuf,
@@ -171,11 +176,26 @@ impl Uploads {
         Ok(())
     }
 
+    /// Discards an upload that has been idle for [`IDLE_MAX`]. Blocks.
+    fn expire(&self) -> ApiResult<()> {
+        let State { revision, upload, .. } = self.state.borrow().clone();
+        let changed = fs::metadata(self.dir.join(STATE_FILE)).and_then(|file| file.modified());
+        let is_idle = changed.is_ok_and(|at| at.elapsed().is_ok_and(|idle| idle > IDLE_MAX));
+        if upload.is_some() && is_idle { self.change(revision, State::discard) } else { Ok(()) }
+    }
+
     /// Runs the commands that the stages call for, until the future is dropped.
     pub(super) async fn run(self: &Arc<Uploads>, alerts: Option<&Service>) {
         let mut changes = self.state.subscribe();
         changes.mark_changed();
-        while changes.changed().await.is_ok() {
+        loop {
+            // The sender is part of `self`, so the wait ends only with a change or the timeout.
+            if timeout(EXPIRY_INTERVAL, changes.changed()).await.is_err() {
+                if let Err(error) = self.on_disk(Uploads::expire).await {
+                    tracing::error!(error = error.detail(), "cannot discard an old upload");
+                }
+                continue;
+            }
             let State { revision, upload, .. } = changes.borrow_and_update().clone();
             let swept = self.on_disk(|uploads| uploads.sweep().map_err(disk_error)).await;
             let mut recorded = Ok(());

@@ -215,3 +215,16 @@ fn mappings_of_format_1_open_whole() {
     let sample = include_str!("../../../tests/mappings-1.json");
     state_file::assert_opens_whole::<Vec<state::Load>>(sample);
 }
+
+#[test]
+fn an_upload_is_discarded_once_it_has_been_idle_for_a_week() {
+    let dir = tempfile::tempdir().unwrap();
+    let uploads = checked(dir.path(), None);
+    uploads.expire().unwrap();
+    assert_eq!(stage(&uploads), Some(Stage::Review));
+    let state = File::open(dir.path().join(STATE_FILE)).unwrap();
+    state.set_modified(std::time::UNIX_EPOCH).unwrap();
+    uploads.expire().unwrap();
+    uploads.sweep().unwrap();
+    assert!(stage(&uploads).is_none() && !dir.path().join("upload-1").exists());
+}
