@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::middleware::{from_fn_with_state, map_request, map_response};
+use axum::middleware::{from_fn, from_fn_with_state, map_request, map_response};
 use axum::response::Response;
 use axum::routing::{any, delete, get, post, put};
 use axum::{Json, Router};
@@ -21,8 +21,8 @@ use crate::operations::upload::handlers as upload;
 use crate::operations::{self, reports};
 use crate::reply::{ApiResult, not_found};
 use crate::{
-    accounts, basemap, entries, events, files, gateway, history, listings, market, photos, places,
-    report, search, shares, valuations,
+    accounts, basemap, body_limit, entries, events, files, gateway, history, listings, market,
+    photos, places, report, search, shares, valuations,
 };
 
 fn operations_routes(app: Arc<App>) -> Router<Arc<App>> {
@@ -111,6 +111,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route_layer(from_fn_with_state(app.clone(), auth::reject_cross_site))
         .route_layer(map_response(forbid_caching))
         .fallback(get(files::get))
+        .layer(from_fn(body_limit::enforce))
         // A route must be added above this layer, which would not protect it otherwise.
         .layer(from_fn_with_state(app.clone(), guard::require_member))
         .layer(map_request(async |request: http::Request<Body>| {
@@ -130,7 +131,8 @@ pub(crate) fn needs(_: &Method, path: &str) -> RequiredAccess {
         ["api", "operations" | "cluster" | "quarantine" | "verify", ..] | ["reports", _, ..] => {
             RequiredAccess::Permission(Permission::Operate)
         }
-        ["api", _, ..] | ["photos", _, ..] => RequiredAccess::Permission(Permission::Read),
+        // These routes show only the public view.
+        ["api", _, ..] | ["photos", _, ..] => RequiredAccess::Permission(Permission::Browse),
         _ => RequiredAccess::Nothing,
     }
 }

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use platbook_api::Reader;
 use platbook_client::Client;
 use platbook_listing::Date;
 use platbook_public::Certificates;
-use platbook_server::Clock;
+use platbook_server::{Clock, View};
 use tokio::sync::Semaphore;
 
 use crate::auth::{Session, SignIn};
@@ -40,7 +41,7 @@ pub(crate) struct App {
     pub(crate) live: Live,
     pub(crate) freshness: Freshness,
     pub(crate) updated: Updated,
-    /// Whether listing pages name the agent.
+    /// Whether `--agent-contacts` is set. See [`App::shows_agents`].
     pub(crate) with_agents: bool,
     pub(crate) streams: Streams,
     /// Whether `--pictures` is set. [`App::settings`] has what applies.
@@ -85,6 +86,12 @@ impl App {
             (Some(members), Some(address)) => members.is_administrator(address),
             _ => self.sign_in.as_ref().is_some_and(|sign_in| sign_in.is_administrator(session)),
         }
+    }
+
+    /// Returns whether listing pages name the agent, which the public view does not. With sign-in,
+    /// a request without a caller may be anyone's.
+    pub(crate) fn shows_agents(&self, reader: &Reader) -> bool {
+        self.with_agents || (self.sign_in.is_none() && reader.view() != View::Public)
     }
 
     /// Returns the settings that apply: those of the administrators, unless a flag decides.

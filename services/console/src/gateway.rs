@@ -3,6 +3,9 @@
 //! `/v1` is for programs. The members' guard has checked their key against the method and the path,
 //! and the console calls the back end with its own credentials. The links in emails carry their own
 //! secret, which the alerts service checks. Bodies are streamed in both directions.
+//!
+//! The console's credentials see whole listings. For a key without the grant `private`, it asks the
+//! back end for the public view, and passes on only a response that confirms that view.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,20 +16,22 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::routing::{any, get, post};
-use http::HeaderMap;
+use http::{HeaderMap, Method, StatusCode};
 use platbook_api::ApiError;
 use platbook_http::ErrorKind;
 use platbook_protocol::problem::Code;
+use platbook_server::{VIEW_HEADER, View};
 
 use crate::app::App;
 use crate::members::KeyHolder;
 use crate::reply::{ApiResult, configured, not_found};
-use crate::service::Service;
+use crate::service::{Refusal, Service};
 
 /// The time for uploading a batch and applying it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// An idle change stream sends heartbeats well within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
+const REFUSAL_BYTES_MAX: usize = 16 << 10;
 /// Headers that describe one connection, or that are meant for the console alone.
 const OWN_HEADERS: [&str; 13] = [
     "authorization",
@@ -73,8 +78,52 @@ pub(crate) fn routes() -> Router<Arc<App>> {
         .route("/b/{secret}", post(link))
 }
 
-async fn api(State(app): State<Arc<App>>, request: Request) -> ApiResult<Response> {
-    request.extensions().get::<KeyHolder>().ok_or_else(not_found)?;
+async fn api(State(app): State<Arc<App>>, mut request: Request) -> ApiResult<Response> {
+    let key = request.extensions_mut().remove::<KeyHolder>().ok_or_else(not_found)?;
+    if key.view != View::Public || !returns_listings(request.method(), request.uri().path()) {
+        return dispatch(&app, request).await;
+    }
+    // This replaces any value that the caller has sent.
+    View::Public.confirm(request.headers_mut());
+    check_public(dispatch(&app, request).await?, &key.name).await
+}
+
+/// Writes return only outcomes and revisions, and must not be reported as failed once applied.
+fn returns_listings(method: &Method, path: &str) -> bool {
+    !matches!(
+        (method.as_str(), path),
+        ("GET", "/v1/version" | "/v1/cluster")
+            | ("POST", "/v1/listings" | "/v1/ingest")
+            | ("PUT" | "DELETE", _)
+    )
+}
+
+/// Returns the response to a request for the public view, unless it may contain more.
+async fn check_public(response: Response, key: &str) -> ApiResult<Response> {
+    let status = response.status();
+    if status == StatusCode::FORBIDDEN {
+        let body = axum::body::to_bytes(response.into_body(), REFUSAL_BYTES_MAX).await;
+        let refusal = body.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());
+        let mut detail = refusal.map_or_else(|| "not allowed".into(), |refusal| refusal.detail);
+        // The back end knows nothing of keys, so only the console can name the remedy.
+        if detail.contains("`private`") {
+            detail = format!(
+                "this request needs the grant `private`, which the key `{key}` lacks: ask an \
+                 administrator for a key with \"Include private data\" from the Members page"
+            );
+        }
+        return Err(ApiError::new(Code::Forbidden, detail));
+    }
+    let is_confirmed = response.headers().get(VIEW_HEADER).is_some_and(|view| view == "public");
+    if is_confirmed || status.is_client_error() || status.is_server_error() {
+        return Ok(response);
+    }
+    let detail = "a service did not confirm the public view, which a key without the grant \
+                  `private` needs: upgrade the routers, search and comps";
+    Err(ApiError::new(Code::NotReady, detail))
+}
+
+async fn dispatch(app: &App, request: Request) -> ApiResult<Response> {
     let service = match request.uri().path().split('/').nth(2) {
         Some("search" | "suggest" | "clusters") => configured(app.search.as_ref(), "search")?,
         Some("estimates" | "opportunities" | "offers") => configured(app.comps.as_ref(), "comps")?,
@@ -114,4 +163,27 @@ async fn forward(service: &Service, request: Request) -> ApiResult<Response> {
     })?;
     strip(response.headers_mut());
     Ok(response.map(Body::new))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_error_or_a_confirmed_public_view_reaches_a_key_without_the_grant() {
+        for (status, view, is_passed_on) in [
+            (200, Some("public"), true),
+            (404, None, true),
+            (200, None, false),
+            (304, None, false),
+            (200, Some("full"), false),
+        ] {
+            let mut response = Response::builder().status(status);
+            if let Some(view) = view {
+                response = response.header(VIEW_HEADER, view);
+            }
+            let result = check_public(response.body(Body::empty()).unwrap(), "BI").await;
+            assert_eq!(result.is_ok(), is_passed_on, "{status} {view:?}");
+        }
+    }
 }

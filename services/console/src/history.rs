@@ -131,7 +131,7 @@ pub(crate) async fn timeline(
     };
     // A restore leaves a gap, and gives every listing a revision of that time.
     let is_genuine = !gaps.iter().flatten().any(|gap| gap.contains(stored_at));
-    let contact = Contact::read(stored.body(), app.with_agents);
+    let contact = Contact::read(stored.body(), app.shows_agents(&reader));
     Ok(Json(Timeline {
         events: timeline::events(&versions),
         incomplete: app.warehouse.is_some() && gaps.is_none(),

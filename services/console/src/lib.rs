@@ -18,6 +18,7 @@ mod api;
 mod app;
 mod auth;
 mod basemap;
+mod body_limit;
 mod cache;
 mod card;
 mod contact;

@@ -1,4 +1,5 @@
 //! Gathers everything in a report, so that the reader of a shared link needs no other access.
+//! That reader receives only the sections which the link's author chose.
 
 use std::sync::{Arc, LazyLock};
 
@@ -10,6 +11,7 @@ use platbook_api::params::Segment;
 use platbook_http::encode;
 use platbook_listing::{HomeIdentity, Listing, Mapping};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::app::App;
 use crate::card::{Card, abridge};
@@ -17,7 +19,7 @@ use crate::listings::read_cards;
 use crate::reply::{ApiResult, not_found};
 use crate::search;
 use crate::settings::Streets;
-use crate::shares::Guest;
+use crate::shares::{Guest, Sections};
 use crate::valuations::{self, Presented};
 
 const COMPETITORS_MAX: usize = 6;
@@ -48,18 +50,44 @@ pub(crate) async fn get(
     Segment(id): Segment,
     uri: Uri,
 ) -> ApiResult<Json<Report>> {
-    let Json(valuation) =
-        valuations::estimate(State(app.clone()), reader.clone(), guest, Segment(id.clone()), uri)
-            .await?;
+    let chosen: Option<Sections> = match guest {
+        Some(Extension(Guest::Report(sections))) => Some(sections),
+        Some(Extension(Guest::Valuation)) => return Err(not_found()),
+        None => None,
+    };
+    let Json(mut valuation) =
+        valuations::estimate(State(app.clone()), reader.clone(), Segment(id.clone()), uri).await?;
+    if let Some(sections) = chosen {
+        valuation.restrict_to(sections);
+    }
     let stored = valuation.comparables().iter().filter(|sale| sale.source == "store");
     let mut ids: Vec<String> = stored.map(|sale| sale.id.clone()).collect();
     ids.push(id);
     let mut cards = read_cards(&app, &reader, &ids).await?;
     let home = cards.pop().flatten().ok_or_else(not_found)?;
-    let competitors = competitors(&app, &reader, &home).await;
+    let competitors = if chosen.is_none_or(|sections| sections.has_competitors) {
+        competitors(&app, &reader, &home).await
+    } else {
+        Some(Vec::new())
+    };
     let sales = cards.into_iter().flatten().map(abridge).collect();
-    let streets = app.settings().streets.filter(|_| guest.is_some_and(|guest| guest.sees_map));
-    Ok(Json(Report { home, valuation, sales, competitors, streets }))
+    let streets =
+        app.settings().streets.filter(|_| chosen.is_some_and(|sections| sections.has_map));
+    let mut report = Report { home, valuation, sales, competitors, streets };
+    if let Some(sections) = chosen {
+        let Report { home, valuation, sales, competitors, streets: _ } = &mut report;
+        let others = sales.iter_mut().chain(competitors.iter_mut().flatten());
+        others.chain([home, &mut valuation.card]).for_each(|card| restrict(card, sections));
+    }
+    Ok(Json(report))
+}
+
+/// Removes the parts of a card that a report with these sections does not display.
+fn restrict(card: &mut Card, sections: Sections) {
+    card.listing.remove("PublicRemarks");
+    if !sections.has_photos {
+        card.listing.insert("Pictures".into(), Value::Array(Vec::new()));
+    }
 }
 
 /// Interprets a card. It has no coordinates if the address is withheld.

@@ -51,7 +51,9 @@ pub(crate) async fn search(
     reader: Reader,
     uri: Uri,
 ) -> ApiResult<Json<Page>> {
-    let path = format!("/v1/search?{}", restricted_query(&reader, &uri)?);
+    // A card has figures that the public view lacks, such as the number of price cuts. It is the
+    // card that applies the display flags.
+    let path = format!("/v1/search?view=full&{}", restricted_query(&reader, &uri)?);
     let search = configured(app.search.as_ref(), "search")?;
     let mut others: BTreeMap<String, Box<RawValue>> = search.get(&path).await?;
     let hits = others.remove("hits");

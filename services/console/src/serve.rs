@@ -9,6 +9,7 @@ use platbook_http::{Endpoint, SecretUrl};
 use platbook_public::PublicArgs;
 use platbook_runtime::Monitor;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
+use platbook_runtime::membership::Rule;
 use platbook_server::metrics::Page;
 use platbook_server::{Capacity, Clock, Limits, WithStatus};
 use platbook_storage::Location;
@@ -27,7 +28,7 @@ use crate::freshness::Freshness;
 use crate::gateway::Routers;
 use crate::live::Live;
 use crate::market::{Directory, Extracts, Mirrors, Regions};
-use crate::members::{self, Members, Rule};
+use crate::members::{self, Members};
 use crate::operations::{Sampler, ToolArgs};
 use crate::photos::Photos;
 use crate::service::Service;
@@ -93,7 +94,7 @@ pub struct ServeArgs {
     /// One line of plain text near the top of every page, such as a label for sample data
     #[arg(long, value_name = "TEXT", env = "PLATBOOK_CONSOLE_NOTICE")]
     notice: Option<String>,
-    /// Show agents' names and contact details even with sign-in, if the feed's licence permits
+    /// Show agents' names and contact details to every visitor, if the feed's licence permits
     #[arg(long, env = "PLATBOOK_CONSOLE_AGENT_CONTACTS")]
     agent_contacts: bool,
     /// Enable administrative actions: retry quarantined messages and verify the services
@@ -148,7 +149,7 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
             () = listener.server.needs(needs).serve(routes, stop.clone()) => {}
             _ = background => {}
             () = app.tools.run(&app) => {}
-            () = members::run(&app), if app.members.is_some() => {}
+            () = members::run(&app) => {}
         }
         Ok(())
     };
@@ -210,7 +211,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         live: Live::new(),
         freshness: Freshness::new(),
         updated: crate::updated::Updated::default(),
-        with_agents: args.agent_contacts || sign_in.is_none(),
+        with_agents: args.agent_contacts,
         streams,
         with_pictures: args.pictures,
         photos: args.photos.map(Photos::new),

@@ -7,8 +7,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header, request};
 use platbook_api::ApiError;
-use platbook_http::{Client, Endpoint, Limits};
+use platbook_http::{Client, Endpoint, ErrorKind, Limits};
 use platbook_protocol::problem::{Code, Problem};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -18,8 +19,8 @@ use crate::reply::ApiResult;
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), response_bytes: 128 << 20 };
 const METRICS_LIMITS: Limits = Limits { response_bytes: 4 << 20, ..LIMITS };
 
-/// A service that the console calls with its own credentials. A call fails with `not_ready` if no
-/// complete response arrives in time.
+/// A service that the console calls with its own credentials. If no complete response arrives in
+/// time, a `PUT` or `DELETE` fails with `outcome_unknown`, and any other call with `not_ready`.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) name: String,
@@ -28,16 +29,13 @@ pub(crate) struct Service {
     pub(crate) bearer_file: Option<PathBuf>,
 }
 
-impl Service {
-    async fn send(
-        &self,
-        request: request::Builder,
-        body: Bytes,
-        limits: Limits,
-    ) -> anyhow::Result<http::Response<Bytes>> {
-        Ok(self.http.send(self.authorize(request).await?, body, limits).await?)
-    }
+/// The part of a service's error response that the console reads.
+#[derive(Deserialize)]
+pub(crate) struct Refusal {
+    pub(crate) detail: String,
+}
 
+impl Service {
     /// Adds the console's token, if it has one for this service.
     pub(crate) async fn authorize(
         &self,
@@ -54,16 +52,36 @@ impl Service {
 
     async fn call(&self, request: request::Builder, body: Bytes) -> ApiResult<(StatusCode, Bytes)> {
         let request = request.header(header::CONTENT_TYPE, "application/json");
-        let response = self
-            .send(request, body, LIMITS)
-            .await
-            .map_err(|error| self.unavailable(Code::NotReady, &error))?;
-        Ok((response.status(), response.into_body()))
+        let is_change = matches!(request.method_ref(), Some(&Method::PUT | &Method::DELETE));
+        let request = self.authorize(request).await;
+        let request = request.map_err(|error| self.unavailable(Code::NotReady, &error))?;
+        match self.http.send(request, body, LIMITS).await {
+            Err(error) if is_change && error.kind() != ErrorKind::Connect => {
+                Err(self.unconfirmed(&error))
+            }
+            Err(error) => Err(self.unavailable(Code::NotReady, &error)),
+            // A proxy's error page does not say whether the service has received the request.
+            Ok(response)
+                if is_change
+                    && response.status().is_server_error()
+                    && serde_json::from_slice::<Refusal>(response.body()).is_err() =>
+            {
+                Err(self.unconfirmed(&response.status()))
+            }
+            Ok(response) => Ok((response.status(), response.into_body())),
+        }
+    }
+
+    fn unconfirmed(&self, error: &dyn std::fmt::Display) -> ApiError {
+        tracing::warn!(service = self.name, %error, "request has an unknown outcome");
+        let detail = "the change was not confirmed, but may have been saved: check, or repeat it";
+        ApiError::new(Code::OutcomeUnknown, detail)
     }
 
     /// Gets a small diagnostic page, such as the metrics.
     pub(crate) async fn probe(&self, path: &str) -> anyhow::Result<http::Response<Bytes>> {
-        self.send(self.endpoint.request(Method::GET, path), Bytes::new(), METRICS_LIMITS).await
+        let request = self.authorize(self.endpoint.request(Method::GET, path)).await?;
+        Ok(self.http.send(request, Bytes::new(), METRICS_LIMITS).await?)
     }
 
     /// Gets a JSON object, or the service's own error.
@@ -137,5 +155,35 @@ impl Service {
         let (status, body) = self.call(request, body).await?;
         let media_type = if status.is_success() { "application/json" } else { Problem::MEDIA_TYPE };
         Ok((status, [(header::CONTENT_TYPE, media_type)], body).into_response())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Calls a server that reads one request, writes `response` and disconnects.
+    async fn failure(method: Method, response: &'static str) -> Code {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = Endpoint::parse(&format!("http://{}", listener.local_addr().unwrap()));
+        std::thread::spawn(move || {
+            let mut connection = listener.accept().unwrap().0;
+            assert!(connection.read(&mut [0; 1_024]).unwrap() > 0);
+            connection.write_all(response.as_bytes()).unwrap();
+        });
+        let (name, http) = ("alerts".into(), Client::new());
+        let service = Service { name, endpoint: endpoint.unwrap(), http, bearer_file: None };
+        service.submit(method, "/", &Value::Null).await.unwrap_err().code()
+    }
+
+    #[tokio::test]
+    async fn a_change_without_the_services_own_response_has_an_unknown_outcome() {
+        for response in ["", "HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n"] {
+            assert_eq!(failure(Method::DELETE, response).await, Code::OutcomeUnknown);
+            assert_eq!(failure(Method::GET, response).await, Code::NotReady);
+        }
     }
 }

@@ -41,9 +41,37 @@ pub(crate) struct Shared {
 
 /// Marks a request whose only credential is a link, with what the link's author has included.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Guest {
-    pub(crate) sees_repair: bool,
-    pub(crate) sees_map: bool,
+pub(crate) enum Guest {
+    /// A link without sections opens the whole valuation.
+    Valuation,
+    Report(Sections),
+}
+
+/// The optional parts of a report.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Sections {
+    pub(crate) has_photos: bool,
+    pub(crate) has_map: bool,
+    pub(crate) has_comparables: bool,
+    pub(crate) has_competitors: bool,
+    pub(crate) has_repair: bool,
+    pub(crate) has_offer: bool,
+}
+
+impl Sections {
+    /// Parses the comma-separated names of `web/core/report.js`.
+    pub(crate) fn parse(names: &str) -> Sections {
+        let has = |section| names.split(',').any(|name| name == section);
+        Sections {
+            has_photos: has("photos"),
+            has_map: has("map"),
+            has_comparables: has("comparables"),
+            has_competitors: has("competitors"),
+            // An offer is computed from the value after repair, and would reveal it anyway.
+            has_repair: has("repair") || has("offer"),
+            has_offer: has("offer"),
+        }
+    }
 }
 
 /// The text of a link's entry. It includes the token, so that the owner can copy the link again.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
@@ -29,7 +29,7 @@ use crate::listings::{IDS_MAX, named_ids, read_cards};
 use crate::rents;
 use crate::reply::{ApiResult, configured};
 use crate::search::{public_query, restricted_query};
-use crate::shares::Guest;
+use crate::shares::Sections;
 
 /// The number of opportunities that a page can sort and map.
 const LEADS_MAX: usize = 2_000;
@@ -40,10 +40,15 @@ const CONCURRENT_ESTIMATES: usize = 8;
 pub(crate) struct Presented {
     #[serde(flatten)]
     valuation: Valuation,
-    card: Card,
+    pub(crate) card: Card,
 }
 
 impl Presented {
+    /// Removes all that a report with these sections does not display.
+    pub(crate) fn restrict_to(&mut self, sections: Sections) {
+        restrict(&mut self.valuation, sections);
+    }
+
     pub(crate) fn comparables(&self) -> &[GridRow] {
         self.valuation.details.as_ref().map_or(&[], |details| &details.grid.comparables)
     }
@@ -158,7 +163,6 @@ pub(crate) async fn opportunities(
 pub(crate) async fn estimate(
     State(app): State<Arc<App>>,
     reader: Reader,
-    guest: Option<Extension<Guest>>,
     Segment(id): Segment,
     uri: Uri,
 ) -> ApiResult<Json<Presented>> {
@@ -174,20 +178,41 @@ pub(crate) async fn estimate(
     let comps = configured(app.comps.as_ref(), "comps")?;
     let card = read_cards(&app, &reader, &[id]).await?.pop().flatten();
     let card = card.ok_or_else(|| ApiError::new(Code::ListingNotFound, "no such listing"))?;
-    let mut valuation = comps.get(&path).await?;
-    if guest.is_some_and(|guest| !guest.sees_repair) {
-        withhold_repair(&mut valuation);
-    }
-    Ok(Json(present(valuation, card, &reader)))
+    Ok(Json(present(comps.get(&path).await?, card, &reader)))
 }
 
-/// Removes what a buyer expects from a resale, and everything that is computed from it.
-fn withhold_repair(valuation: &mut Valuation) {
-    valuation.after_repair = None;
-    valuation.renovated = None;
-    valuation.inputs = None;
-    valuation.offer = None;
-    valuation.reasons.retain(|reason| reason.kind != "after_repair");
+/// The pattern names every field, so that a new one does not compile until it is classified here.
+#[rustfmt::skip]
+fn restrict(valuation: &mut Valuation, sections: Sections) {
+    let Valuation {
+        details, kind, flagged_at, reasons, after_repair, renovated, likely_close, rent, inputs,
+        offer,
+        id: _, revision: _, zip: _, asking_price: _, value: _, estimate: _, abstained: _,
+        distressed: _, price_cut: _, days_on_market: _, days_at_price: _, caveats: _,
+        suspect_words: _, facts: _, rent_abstained: _, activity: _, overrides: _, listing: _,
+        model: _, notice: _,
+    } = valuation;
+    // The seller may read a report, so none treats the home as a lead.
+    (*kind, *flagged_at, *renovated, *likely_close) = (None, None, None, None);
+    if let Some(details) = details {
+        (details.score, details.level) = (None, None);
+        if !sections.has_comparables {
+            withhold(&mut details.grid, |_| false);
+        }
+    }
+    if let Some(rent) = rent {
+        withhold(&mut rent.grid, |_| false);
+    }
+    if !sections.has_repair {
+        *after_repair = None;
+        reasons.retain(|reason| reason.kind != "after_repair");
+    }
+    if let Some(repaired) = after_repair {
+        (repaired.score, repaired.level, repaired.grid) = (None, None, None);
+    }
+    if !sections.has_offer {
+        (*inputs, *offer) = (None, None);
+    }
 }
 
 /// Replaces the embedded listing with its current card, and applies the caller's ZIP limit.
@@ -268,8 +293,8 @@ mod tests {
         })
     }
 
-    #[test]
-    fn comparables_outside_the_zip_limit_are_only_counted() {
+    /// The valuation has an estimate, a value after repair and a rent, each with three sales.
+    fn valuation() -> Valuation {
         let estimate = json!({
             "estimate": 5, "p02": 3, "p10": 4, "p90": 6, "confidence": "high", "basis": "sales",
             "comparables": [sale(Some("98103")), sale(Some("98004")), sale(None)],
@@ -279,7 +304,32 @@ mod tests {
         let mut sent = estimate.clone();
         sent["after_repair"] = estimate.clone();
         sent["rent"] = estimate;
-        let mut valuation: Valuation = serde_json::from_value(sent).unwrap();
+        sent["kind"] = "renovation".into();
+        sent["reasons"] = json!([{"kind": "after_repair", "text": "Estimated at $5 after repair"}]);
+        serde_json::from_value(sent).unwrap()
+    }
+
+    #[test]
+    fn a_report_has_only_the_sections_that_its_author_chose() {
+        for (names, sales, has_repair) in [
+            ("", 0, false),
+            ("photos,map,comparables", 3, false),
+            ("repair", 0, true),
+            ("offer", 0, true),
+        ] {
+            let mut valuation = valuation();
+            restrict(&mut valuation, Sections::parse(names));
+            let text = json!(valuation).to_string();
+            assert_eq!(text.matches("1 Main St").count(), sales, "{names}");
+            assert_eq!(valuation.after_repair.is_some(), has_repair, "{names}");
+            assert_eq!(text.contains("after repair"), has_repair, "{names}");
+            assert_eq!(valuation.kind, None);
+        }
+    }
+
+    #[test]
+    fn comparables_outside_the_zip_limit_are_only_counted() {
+        let mut valuation = valuation();
         for grid in grids(&mut valuation) {
             withhold(grid, |zip| zip.as_str() == "98103");
         }

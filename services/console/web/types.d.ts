@@ -374,6 +374,7 @@ interface Email {
   to: string;
   at: number;
   result: string;
+  withheld?: boolean;
 }
 
 /** A part of the operations page, which may have failed independently. */

@@ -165,14 +165,15 @@ def refuses_an_unfit_bucket(server: Server) -> None:
     assert done.returncode == 2 and "lacks conditional writes" in done.stderr, done
 
 
-def create_key(server: Server, purpose: str) -> str:
-    status, text = server.request("/api/keys", "POST", {"name": purpose, "purpose": purpose})
+def create_key(server: Server, purpose: str, private: bool = False) -> str:
+    status, text = server.request("/api/keys", "POST", {"name": purpose, "purpose": purpose, "private": private})
     assert status < 300, text
     return json.loads(text)["secret"]
 
 
 def programs(server: Server, root: Path) -> None:
-    keys = {purpose: create_key(server, purpose) for purpose in ("load", "read")}
+    # The stream of changes needs the grant `private`.
+    keys = {purpose: create_key(server, purpose, private=purpose == "read") for purpose in ("load", "read")}
     for purpose, key in keys.items():
         (server.work / f"{purpose}.key").write_text(key)
 

@@ -248,7 +248,7 @@ def create(release: Server, site: Installation) -> dict[str, Any]:
     return expected
 
 
-def check_contents(release: Server, expected: Any, administrator: Caller, member: Caller) -> None:
+def check_contents(release: Server, site: Installation, expected: Any, administrator: Caller, member: Caller) -> None:
     """Checks what the directory and the backup location both hold."""
     assert includes(administrator.call("GET", MEMBERS), expected["members"])
     for path, response in expected["responses"].items():
@@ -257,7 +257,9 @@ def check_contents(release: Server, expected: Any, administrator: Caller, member
     assert member.request("GET", MEMBERS).status == 403
     assert request("serve", "POST", "/auth/link", {"email": REMOVED}).status == 403
     keys = expected["keys"]
-    assert includes(listings(holder(keys["read"])), expected["listings"])
+    assert includes(site.run("zip", ZIP), expected["listings"])
+    # The released key lacks the grant `private`, so it gets these listings in the public view.
+    assert len(listings(holder(keys["read"]))) == len(expected["listings"])
     assert holder(keys["revoked"]).request("GET", "/v1/listings/U1").status == 401
     host, port = endpoint("serve")
 
@@ -293,7 +295,7 @@ def check(release: Server, site: Installation, expected: Any) -> None:
     start(site)
     administrator = Caller(*expected["sessions"][ADMINISTRATOR])
     member = Caller(*expected["sessions"][MEMBER])
-    check_contents(release, expected, administrator, member)
+    check_contents(release, site, expected, administrator, member)
     follow_link(site, INVITED).call("GET", WORK[0])
     # Without the suspect, the next check changes the record of findings.
     site.run("suspects", "clear", "S1")
@@ -322,7 +324,7 @@ def check_restore(release: Server, site: Installation, expected: Any) -> None:
         assert request("serve", "POST", "/auth/link", {"email": person}).status == 202
     member = follow_link(site, MEMBER)
     administrator = follow_link(site, ADMINISTRATOR)
-    check_contents(release, expected, administrator, member)
+    check_contents(release, site, expected, administrator, member)
     check_new_listing(site, expected, member)
     release.check_restored_additions(administrator)
     site.stop("serve")

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn only_an_unmodified_unexpired_cookie_with_the_same_key_is_accepted() {
-        let session = Session { sub: "ada".into(), email: None, generation: "1".into() };
+        let session =
+            Session { sub: "ada".into(), email: None, generation: "1".into(), jti: "2".into() };
         let issued = Signer::new("key", true).issue(&session, 0);
         assert!(
             issued.starts_with("__Host-") && issued.ends_with("HttpOnly; SameSite=Lax; Secure")

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::confirmation::{Confirmation, grants_access};
 use super::oidc::{Attempt, Provider};
-use super::{Session, SignIn};
+use super::{Session, SignIn, cookie};
 use crate::app::App;
 use crate::reply::{ApiResult, configured, not_found};
 
@@ -59,9 +59,8 @@ pub(crate) fn session_cookie(app: &App, sign_in: &SignIn, account: &Value) -> Ap
     let text = |name: &str| account[name].as_str().map(str::to_string);
     let invalid = || ApiError::new(Code::NotReady, "the alerts service returned no account");
     let (sub, generation) = text("user").zip(text("generation")).ok_or_else(invalid)?;
-    Ok(sign_in
-        .cookies
-        .issue(&Session { sub, email: text("email"), generation }, app.unix_seconds()))
+    let session = Session { sub, email: text("email"), generation, jti: cookie::random() };
+    Ok(sign_in.cookies.issue(&session, app.unix_seconds()))
 }
 
 /// Returns the address that the nearest proxy appended. A client can forge the earlier ones.
@@ -125,9 +124,18 @@ pub(crate) async fn redeem_link(
     Ok((AppendHeaders(cookies), Json(page)).into_response())
 }
 
-pub(crate) async fn sign_out(State(app): State<Arc<App>>) -> ApiResult<Response> {
+pub(crate) async fn sign_out(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+) -> ApiResult<Response> {
     let cookie = app.sign_in.as_ref().ok_or_else(not_found)?.cookies.clear::<Session>();
-    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response())
+    let revoked = match super::session(&app, &headers).await {
+        Ok(session) => session.revoke(&app).await,
+        Err(error) if error.code() == Code::Unauthorized => Ok(()),
+        Err(error) => Err(error),
+    };
+    // The browser may be shared, so it loses the cookie even if the revocation has failed.
+    Ok(([(SET_COOKIE, cookie)], revoked.map(|()| StatusCode::NO_CONTENT)).into_response())
 }
 
 fn provider_failed(error: anyhow::Error) -> Response {

@@ -3,7 +3,8 @@
 //! An email link or an OpenID Connect provider establishes who the visitor is, and the alerts
 //! service stores the account. The session is a signed cookie that includes the account's
 //! generation. Deleting the account or signing out everywhere changes the generation, which
-//! revokes every session without any state in the console.
+//! revokes every session. Signing out records the ID of one session in the alerts service. The
+//! console itself has no state.
 
 mod confirmation;
 mod cookie;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use http::{HeaderMap, header};
+use http::{HeaderMap, Method, header};
 use platbook_api::ApiError;
 use platbook_http::encode;
 use platbook_protocol::problem::Code;
@@ -71,6 +72,13 @@ pub(crate) struct Session {
     /// Present only if it is verified.
     pub(crate) email: Option<String>,
     generation: String,
+    /// Cookies of releases up to 0.5.0 have no ID, so those of one user end together.
+    #[serde(default = "shared_id")]
+    jti: String,
+}
+
+fn shared_id() -> String {
+    "0".into()
 }
 
 impl Cookie for Session {
@@ -85,8 +93,17 @@ impl Session {
         sign_in.cookies.read(headers, app.unix_seconds()).ok_or_else(signed_out)
     }
 
+    /// Ends this session, and thereby every copy of its cookie.
+    async fn revoke(&self, app: &App) -> ApiResult<()> {
+        let expires = (app.unix_seconds() + Session::LIFETIME_SECONDS) * 1_000;
+        let (user, id) = (encode(&self.sub), encode(&self.jti));
+        let path = format!("/v1/users/{user}/sessions/{id}?expires={expires}");
+        let alerts = configured(app.alerts.as_ref(), "alerts")?;
+        alerts.submit(Method::DELETE, &path, &Value::Null).await.map(drop)
+    }
+
     async fn is_revoked(&self, app: &App) -> ApiResult<bool> {
-        let path = format!("/v1/users/{}/account", encode(&self.sub));
+        let path = format!("/v1/users/{}/account?session={}", encode(&self.sub), encode(&self.jti));
         match configured(app.alerts.as_ref(), "alerts")?.json(&path).await {
             Ok(account) => Ok(account["generation"] != self.generation),
             Err(error) if error.code() == Code::NotFound => Ok(true),

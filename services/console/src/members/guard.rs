@@ -16,7 +16,7 @@ use http::{HeaderMap, Method, Uri, header};
 use platbook_api::{ApiError, params};
 use platbook_http::encode;
 use platbook_protocol::problem::Code;
-use platbook_server::Caller;
+use platbook_server::{Caller, View};
 use tokio::time::timeout;
 
 use super::policy::{self, Need};
@@ -28,7 +28,7 @@ use crate::reply::ApiResult;
 use crate::shares;
 
 pub(super) const KEY_PREFIX: &str = "pbk_";
-/// How soon a stream notices what the roster does not show, such as signing out everywhere.
+/// How soon a stream notices what the roster does not show, such as signing out.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a request waits for an alerts service that was responding until now.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,6 +63,9 @@ pub(crate) async fn require_member(
         Need::Member | Need::Key => Some(program(members, &mut parts).await?),
     };
     let is_safe = parts.method.is_safe();
+    // A user's request to end their own access must be able to wait for the backup afterwards.
+    let is_removal = parts.method == Method::DELETE;
+    let credential = credential.filter(|it| !(is_removal && matches!(it, Credential::Session(_))));
     let response = next.run(Request::from_parts(parts, body));
     let Some(credential) = credential else { return Ok(response.await) };
     let mut ended = ended(app.clone(), credential).boxed();
@@ -106,7 +109,7 @@ async fn program(members: &Members, parts: &mut Parts) -> ApiResult<Credential> 
         // The router's log names only the console.
         tracing::info!(target: "audit", key = key.name, method, path, "key used");
     }
-    parts.extensions.insert(KeyHolder);
+    parts.extensions.insert(KeyHolder { name: key.name, view: View::of_key(key.is_private) });
     Ok(Credential::Key(secret))
 }
 

@@ -13,14 +13,14 @@ use platbook_api::ApiError;
 use platbook_api::params::{Document, Segment};
 use platbook_criteria::bad;
 use platbook_protocol::problem::Code;
+use platbook_runtime::membership::{Role, Rule, is_address, normalize};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::info;
 
 use super::guard::{KEY_PREFIX, bearer};
-use super::roster::{Erasure, Key, Purpose, Role, Roster};
-use super::rules::{Rule, is_address, normalize};
+use super::roster::{Erasure, Key, Purpose, Roster};
 use super::store::Accounts;
 use super::{Members, new_secret};
 use crate::app::App;
@@ -60,6 +60,11 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> ApiResult<T> {
         .map_err(|error| bad(format!("invalid request body: {error}")))
 }
 
+/// The audit log must also have a change whose outcome is unknown.
+fn may_have_applied(saved: &ApiResult<()>) -> bool {
+    saved.as_ref().err().is_none_or(|error| error.code() == Code::OutcomeUnknown)
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Status {
@@ -67,7 +72,7 @@ enum Status {
     /// A member without an account.
     Invited,
     Removed,
-    /// An account that the settings no longer admit, but whose searches still send email.
+    /// An account that the settings no longer admit.
     Outsider,
 }
 
@@ -137,8 +142,15 @@ async fn invite(
         roster.check_change(settings, &actor, &email)?;
         roster.invite(&email, role)
     };
-    store.update(change).await?;
-    info!(target: "audit", actor, email, ?role, "member invited");
+    let saved = if role == Some(Role::Member) {
+        store.withdraw(change).await
+    } else {
+        store.update(change).await
+    };
+    if may_have_applied(&saved) {
+        info!(target: "audit", actor, email, ?role, is_confirmed = saved.is_ok(), "member invited");
+    }
+    saved?;
     let (_, sign_in) = enabled(&app)?;
     let link = json!({"email": email, "url": sign_in.link_url(), "invited_by": actor});
     let emailed = is_new
@@ -164,11 +176,18 @@ async fn remove(
         roster.remove(&email, erasure.clone());
         Ok(())
     };
-    store.update(change).await?;
-    info!(target: "audit", actor, email, "member removed");
-    let detail = "the member's access has ended, but the account and its emails remain until the \
-                  alerts service is available";
-    store.erase(&email).await.map_err(|_| ApiError::new(Code::OutcomeUnknown, detail))?;
+    let saved = store.withdraw(change).await;
+    if may_have_applied(&saved) {
+        info!(target: "audit", actor, email, is_confirmed = saved.is_ok(), "member removed");
+    }
+    saved?;
+    store.erase(&email).await.map_err(|error| {
+        let detail = format!(
+            "the member's access has ended, and the console will finish deleting the account ({})",
+            error.detail()
+        );
+        ApiError::new(Code::OutcomeUnknown, detail)
+    })?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -178,6 +197,8 @@ struct KeyRequest {
     name: String,
     purpose: Purpose,
     owner: Option<String>,
+    #[serde(default)]
+    private: bool,
 }
 
 async fn create_key(
@@ -186,7 +207,7 @@ async fn create_key(
     Document(body): Document,
 ) -> ApiResult {
     let (Members { settings, store }, actor) = administrator(&app, &headers).await?;
-    let KeyRequest { name, purpose, owner } = parse(&body)?;
+    let KeyRequest { name, purpose, owner, private } = parse(&body)?;
     let key = Key {
         id: format!("{:016x}", rand::random::<u64>()),
         name: name.trim().to_string(),
@@ -194,10 +215,11 @@ async fn create_key(
         owner: normalize(owner.as_ref().unwrap_or(&actor)),
         creator: actor.clone(),
         created: app.clock.wall().0,
+        is_private: private,
     };
     let secret = new_secret(KEY_PREFIX);
     store.update(|roster| roster.add_key(settings, &secret, key.clone())).await?;
-    info!(target: "audit", actor, id = key.id, key = key.name, ?purpose, "key created");
+    info!(target: "audit", actor, id = key.id, key = key.name, ?purpose, private, "key created");
     Ok(Json(json!({"id": key.id, "secret": secret})))
 }
 
@@ -209,15 +231,17 @@ async fn revoke_key(
     let (Members { settings, store }, actor) = administrator(&app, &headers).await?;
     let change = |roster: &mut Roster| {
         roster.check_administrator(settings, &actor)?;
-        if !roster.keys.values().any(|key| key.id == id) {
-            return Err(ApiError::new(Code::NotFound, "no key has this ID"));
-        }
-        roster.keys.retain(|_, key| key.id != id);
-        Ok(())
+        Ok(roster.keys.extract_if(.., |_, key| key.id == id).count() > 0)
     };
-    store.update(change).await?;
-    info!(target: "audit", actor, id, "key revoked");
-    Ok(StatusCode::NO_CONTENT)
+    // The key is also absent after an attempt that did not reach the backup, which this completes.
+    let detail = "no key has this ID; if it was revoked earlier, that revocation is complete";
+    let saved = store.withdraw(change).await.and_then(|was_found| {
+        was_found.then_some(()).ok_or_else(|| ApiError::new(Code::NotFound, detail))
+    });
+    if may_have_applied(&saved) {
+        info!(target: "audit", actor, id, is_confirmed = saved.is_ok(), "key revoked");
+    }
+    saved.map(|()| StatusCode::NO_CONTENT)
 }
 
 #[derive(Serialize)]
@@ -283,8 +307,9 @@ async fn change_settings(
 
 /// Tells the holder of a key what it is for. The SQL server checks passwords in this way.
 async fn describe_key(State(app): State<Arc<App>>, headers: HeaderMap) -> ApiResult {
-    let Key { name, purpose, owner, .. } = enabled(&app)?.0.key(bearer(&headers)?).await?;
-    Ok(Json(json!({"name": name, "purpose": purpose, "owner": owner})))
+    let key = enabled(&app)?.0.key(bearer(&headers)?).await?;
+    let Key { name, purpose, owner, is_private, .. } = key;
+    Ok(Json(json!({"name": name, "purpose": purpose, "owner": owner, "private": is_private})))
 }
 
 #[derive(Deserialize)]

@@ -1,6 +1,6 @@
 //! A console for members only.
 //!
-//! The `rules` of the settings and the `roster` decide who is a member, and which keys are valid.
+//! The settings' [`Admission`] and the `roster` decide who is a member, and which keys are valid.
 //! The alerts service stores the roster as one document, of which each replica's `store` keeps a
 //! recent copy. The [`guard`] surrounds all routes, and requires a member unless the `policy` names
 //! an exception. Administrators change the roster through the [`handlers`], and the first of them
@@ -11,7 +11,6 @@ pub(crate) mod handlers;
 pub(crate) mod invite;
 mod policy;
 mod roster;
-mod rules;
 mod store;
 
 use std::collections::BTreeSet;
@@ -21,10 +20,10 @@ use http::HeaderMap;
 use platbook_api::ApiError;
 use platbook_http::encode;
 use platbook_protocol::problem::Code;
+use platbook_runtime::membership::{Admission, Role, Rule, normalize};
+use platbook_server::View;
 
-use self::roster::{Key, Role, Roster, Settings};
-pub(crate) use self::rules::Rule;
-use self::rules::normalize;
+use self::roster::{Claim, Key, Roster};
 use self::store::{Account, Store};
 use crate::app::App;
 use crate::auth::{self, Session};
@@ -42,17 +41,21 @@ const ERASURE_DELAY_MS: u64 = 30_000;
 
 /// Marks a request whose key allows its method and path.
 #[derive(Clone)]
-pub(crate) struct KeyHolder;
+pub(crate) struct KeyHolder {
+    pub(crate) name: String,
+    /// The most that a response may contain.
+    pub(crate) view: View,
+}
 
 pub(crate) struct Members {
-    settings: Settings,
+    settings: Admission,
     store: Store,
 }
 
 impl Members {
     pub(crate) fn new(rules: Vec<Rule>, administrators: &[String], alerts: Service) -> Members {
         let administrators = administrators.iter().map(|address| normalize(address)).collect();
-        Members { settings: Settings { rules, administrators }, store: Store::new(alerts) }
+        Members { settings: Admission { rules, administrators }, store: Store::new(alerts) }
     }
 
     /// Looks in the copy, and then in the current roster, to which another replica may have added.
@@ -99,9 +102,29 @@ impl Members {
         key.ok_or_else(|| ApiError::new(Code::Unauthorized, "the key is unknown or was revoked"))
     }
 
-    /// Refreshes the copy, and finishes removals, including those of a replica that has died.
-    async fn maintain(&self, now: u64) -> ApiResult<()> {
+    /// Refreshes the copy, and publishes the settings.
+    async fn refresh(&self, claim: &mut Option<Claim>, now: u64) -> ApiResult<()> {
         let roster = self.store.read().await?;
+        match *claim {
+            None => {
+                let publish = |it: &mut Roster| Ok(it.claim_admission(Some(&self.settings), now));
+                *claim = Some(self.store.update(publish).await?);
+            }
+            Some(claim) if roster.has_lost(claim) => {
+                let renew = |roster: &mut Roster| {
+                    roster.renew_admission(&self.settings, claim);
+                    Ok(())
+                };
+                self.store.update(renew).await?;
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Finishes removals, including those of a replica that has died.
+    async fn finish_removals(&self, now: u64) -> ApiResult<()> {
+        let roster = self.store.snapshot().roster;
         for (address, erasure) in &roster.erasures {
             if now.abs_diff(erasure.since) < ERASURE_DELAY_MS {
                 continue;
@@ -119,14 +142,47 @@ impl Members {
 
 /// Keeps the roster current for as long as the console runs.
 pub(crate) async fn run(app: &App) {
-    let Some(members) = &app.members else { return };
-    let mut was_failing = false;
-    loop {
-        let result = members.maintain(app.clock.wall().0).await;
-        if let (Err(error), false) = (&result, was_failing) {
-            tracing::warn!(error = error.detail(), "cannot refresh the members");
+    let Some(members) = &app.members else {
+        declare_public(app).await;
+        return std::future::pending().await;
+    };
+    let refresh = async {
+        let mut claim = None;
+        let mut was_failing = false;
+        loop {
+            let result = members.refresh(&mut claim, app.clock.wall().0).await;
+            was_failing = pause(result, was_failing, "cannot refresh the members").await;
         }
-        was_failing = result.is_err();
+    };
+    // A deletion can wait for the backup, which must not delay the news of other removals.
+    let finish = async {
+        let mut was_failing = false;
+        loop {
+            let result = members.finish_removals(app.clock.wall().0).await;
+            was_failing = pause(result, was_failing, "cannot finish a removal").await;
+        }
+    };
+    tokio::select! {
+        () = refresh => {}
+        () = finish => {}
+    }
+}
+
+/// Waits between two rounds, and returns whether the last has failed. It logs only a new failure.
+async fn pause(result: ApiResult<()>, was_failing: bool, message: &str) -> bool {
+    if let (Err(error), false) = (&result, was_failing) {
+        tracing::warn!(error = error.detail(), "{message}");
+    }
+    tokio::time::sleep(REFRESH_INTERVAL).await;
+    result.is_err()
+}
+
+/// If a public site was private before, lets the alerts service email all of its users again.
+async fn declare_public(app: &App) {
+    let Some(alerts) = app.alerts.clone().filter(|_| app.sign_in.is_some()) else { return };
+    let store = Store::new(alerts);
+    let publish = |roster: &mut Roster| Ok(roster.claim_admission(None, app.clock.wall().0));
+    while store.update(publish).await.is_err() {
         tokio::time::sleep(REFRESH_INTERVAL).await;
     }
 }

@@ -5,7 +5,7 @@ use platbook_api::params;
 use platbook_criteria::strategy::terms::Terms;
 
 use super::roster::Purpose;
-use crate::shares::{Guest, Shared};
+use crate::shares::{Guest, Sections, Shared};
 use crate::{files, listings, preload};
 
 /// The comparables that a valuation shows, apart from those that its author has added.
@@ -46,8 +46,9 @@ pub(super) fn need(method: &Method, uri: &Uri) -> Need {
 pub(super) fn key_allows(purpose: Purpose, method: &Method, uri: &Uri) -> bool {
     match (method.as_str(), &segments(uri)[..]) {
         ("GET", ["v1", "version"]) => purpose != Purpose::Sql,
-        // An export takes the list of shards from the status.
-        ("GET", ["v1", "cluster"]) => purpose == Purpose::Read,
+        // An export takes the list of shards from the status. Its parameters ask for the hashes of
+        // all stored data.
+        ("GET", ["v1", "cluster"]) => purpose == Purpose::Read && uri.query().is_none(),
         ("POST", ["v1", "listings" | "ingest"]) | ("PUT" | "DELETE", ["v1", "listings", _]) => {
             purpose == Purpose::Load
         }
@@ -68,28 +69,34 @@ pub(super) fn key_allows(purpose: Purpose, method: &Method, uri: &Uri) -> bool {
 
 /// Returns `None` unless a link allows a request.
 ///
-/// A shared link opens one valuation with its author's edits. With edits of their own, its readers
-/// could page through the sales of the whole market.
+/// A shared link opens one report or one valuation, with its author's edits. With edits of their
+/// own, its readers could page through the sales of the whole market.
 pub(super) fn admit_guest(shared: &Shared, uri: &Uri) -> Option<Guest> {
     let pairs = |uri: &Uri| params::query(uri, &["include", "exclude"]).ok();
     let edits = format!("/?{}", shared.edits).parse().ok().and_then(|uri| pairs(&uri));
     let (edits, mut asked) = edits.zip(pairs(uri))?;
     let values = |name| edits.iter().filter(move |pair| pair.0 == name).map(|pair| &pair.1);
-    let is_report = values("sections").next().is_some();
-    let has = |section| values("sections").any(|all| all.split(',').any(|one| one == section));
-    // Terms only feed arithmetic on figures that the reader has anyway.
-    let has_valid_terms = Terms::take(&mut asked).is_ok();
-    let is_allowed = match segments(uri)[..] {
-        ["api", "map", ..] => has("map"),
+    let guest = match values("sections").next() {
+        Some(names) => Guest::Report(Sections::parse(names)),
+        None => Guest::Valuation,
+    };
+    // Terms only feed arithmetic on figures that the reader has anyway, unless they select the
+    // firm's table of rents.
+    let has_allowed_terms = (guest == Guest::Valuation || has_plan_of(&edits, &asked))
+        && Terms::take(&mut asked).is_ok();
+    let is_allowed = match (guest, &segments(uri)[..]) {
+        (Guest::Report(sections), ["api", "map", ..]) => sections.has_map,
         // The name of a copy is a hash, which the reader knows only for the report's photos.
-        ["photos", _, _, _] => has("photos"),
-        ["api", "report", _] if !is_report => false,
-        ["api", "listings"] => {
+        (Guest::Report(sections), ["photos", _, _, _]) => sections.has_photos,
+        (Guest::Valuation, ["api", "listings"]) => {
             let known = || values("include").chain(values("exclude")).chain([&shared.listing]);
             let is_known = |id: &String| known().any(|known| known == id);
             listings::named_ids(uri).is_ok_and(|ids| ids.iter().all(is_known))
         }
-        ["api", "estimates" | "report", id] if has_valid_terms => {
+        (Guest::Valuation, ["api", "estimates", id])
+        | (Guest::Report(_), ["api", "report", id])
+            if has_allowed_terms =>
+        {
             let rows = COMPARABLES_SHOWN + values("include").count();
             let is_allowed = |pair: &(String, String)| match pair.0.as_str() {
                 "comparables" => pair.1 == rows.to_string(),
@@ -100,9 +107,18 @@ pub(super) fn admit_guest(shared: &Shared, uri: &Uri) -> Option<Guest> {
         }
         _ => false,
     };
-    // An offer is computed from the value after repair, so it would reveal that value anyway.
-    let sees_repair = !is_report || has("repair") || has("offer");
-    is_allowed.then_some(Guest { sees_repair, sees_map: has("map") })
+    is_allowed.then_some(guest)
+}
+
+/// Returns whether a request has no plan, or the plan and the rents of the link's `edits`.
+fn has_plan_of(edits: &[(String, String)], asked: &[(String, String)]) -> bool {
+    fn value<'a>(pairs: &'a [(String, String)], name: &str) -> Option<&'a str> {
+        pairs.iter().find(|pair| pair.0 == name).map(|pair| pair.1.as_str())
+    }
+    value(asked, "plan").is_none_or(|plan| {
+        plan == value(edits, "plan").unwrap_or("resale")
+            && value(asked, "rent_table") == value(edits, "rent_table")
+    })
 }
 
 #[cfg(test)]
@@ -118,28 +134,21 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_report_opens_its_own_sections() {
-        let shared = Shared { listing: "a".into(), edits: "sections=photos%2Coffer".into() };
+    fn the_link_of_a_report_opens_neither_the_valuation_nor_another_plan() {
+        let edits = "plan=home&sections=photos%2Coffer".into();
+        let shared = Shared { listing: "a".into(), edits };
         let allows = |target: &str| admit_guest(&shared, &target.parse().unwrap()).is_some();
         assert!(allows("/api/report/a?plan=home&down=20") && allows("/photos/mls/0a/b?share=t"));
-        for target in ["/api/report/b", "/api/report/a?max_km=1", "/api/map/outlines"] {
-            assert!(!allows(target), "{target}");
-        }
-    }
-
-    #[test]
-    fn a_report_has_the_value_after_repair_only_if_its_author_chose_it() {
-        for (edits, expected) in [
-            ("sections=photos%2Cmap", false),
-            ("sections=", false),
-            ("sections=map%2Crepair", true),
-            ("sections=offer", true),
-            // A link without sections opens the valuation page, which is for partners.
-            ("", true),
+        for target in [
+            "/api/report/b",
+            "/api/report/a?max_km=1",
+            "/api/report/a?plan=rental",
+            "/api/report/a?plan=home&plan=rental",
+            "/api/estimates/a",
+            "/api/listings?ids=a",
+            "/api/map/outlines",
         ] {
-            let shared = Shared { listing: "a".into(), edits: edits.into() };
-            let guest = admit_guest(&shared, &Uri::from_static("/api/estimates/a")).unwrap();
-            assert_eq!(guest.sees_repair, expected, "{edits}");
+            assert!(!allows(target), "{target}");
         }
     }
 

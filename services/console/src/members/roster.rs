@@ -7,10 +7,10 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use platbook_api::ApiError;
 use platbook_criteria::bad;
 use platbook_protocol::problem::Code;
+use platbook_runtime::membership::{Admission, Member, Role, is_address};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::rules::{Rule, is_address};
 use crate::reply::ApiResult;
 use crate::settings::SiteSettings;
 
@@ -18,25 +18,6 @@ const INVITED_MAX: usize = 1_000;
 const KEYS_MAX: usize = 200;
 const KEY_NAME_CHARS_MAX: usize = 80;
 const SETUP_LINK_LIFETIME_MS: u64 = 24 * 3_600_000;
-
-/// The values of `--members` and `--administrator`.
-#[derive(Default)]
-pub(super) struct Settings {
-    pub(super) rules: Vec<Rule>,
-    pub(super) administrators: Vec<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Role {
-    Member,
-    Administrator,
-}
-
-#[derive(Clone, PartialEq, Deserialize, Serialize)]
-pub(super) struct Member {
-    pub(super) role: Role,
-}
 
 /// The unfinished part of a removal.
 #[derive(Clone, PartialEq, Deserialize, Serialize)]
@@ -63,6 +44,9 @@ pub(crate) struct Key {
     /// The administrator who created the key, and has therefore seen its secret too.
     pub(super) creator: String,
     pub(super) created: u64,
+    /// Whether the key has the grant `private`. Keys of releases up to 0.5.0 lack the field.
+    #[serde(default, rename = "private")]
+    pub(super) is_private: bool,
 }
 
 #[derive(Clone, PartialEq, Deserialize, Serialize)]
@@ -87,7 +71,17 @@ pub(super) struct Roster {
     /// The firm's [rents](crate::rents). The alerts service reads this field too.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) rent_table: String,
+    /// The consoles' settings, which the alerts service applies to emails. A public site has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admission: Option<Admission>,
+    /// Orders the settings of different replicas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admission_since: Option<u64>,
 }
+
+/// The rank of a replica's settings among those that were published.
+#[derive(Clone, Copy)]
+pub(super) struct Claim(Option<u64>);
 
 /// Secrets are random, so a fast hash suffices, and the time of a comparison reveals nothing.
 fn hash(secret: &str) -> String {
@@ -96,15 +90,29 @@ fn hash(secret: &str) -> String {
 
 impl Roster {
     /// Returns `None` for a stranger.
-    pub(super) fn role(&self, settings: &Settings, address: &str) -> Option<Role> {
-        if settings.administrators.iter().any(|listed| listed == address) {
-            return Some(Role::Administrator);
+    pub(super) fn role(&self, settings: &Admission, address: &str) -> Option<Role> {
+        settings.role(&self.members, &self.removed, address)
+    }
+
+    /// Stores the settings of a replica that has just started. They replace those of all others.
+    pub(super) fn claim_admission(&mut self, own: Option<&Admission>, now: u64) -> Claim {
+        if self.admission.as_ref() != own {
+            self.admission = own.cloned();
+            self.admission_since = Some(now.max(self.admission_since.unwrap_or(0) + 1));
         }
-        if self.removed.contains(address) {
-            return None;
+        Claim(self.admission_since)
+    }
+
+    /// Returns whether a restore, or a console of an earlier release, has undone a claim.
+    pub(super) fn has_lost(&self, claim: Claim) -> bool {
+        self.admission_since < claim.0
+    }
+
+    /// Stores settings again, unless a replica that started later has replaced them.
+    pub(super) fn renew_admission(&mut self, own: &Admission, claim: Claim) {
+        if self.has_lost(claim) {
+            (self.admission, self.admission_since) = (Some(own.clone()), claim.0);
         }
-        let is_admitted = settings.rules.iter().any(|rule| rule.admits(address));
-        self.members.get(address).map(|member| member.role).or(is_admitted.then_some(Role::Member))
     }
 
     /// Returns the administrators other than those of the settings.
@@ -113,7 +121,7 @@ impl Roster {
         found.map(|(address, _)| address)
     }
 
-    pub(super) fn check_administrator(&self, settings: &Settings, actor: &str) -> ApiResult<()> {
+    pub(super) fn check_administrator(&self, settings: &Admission, actor: &str) -> ApiResult<()> {
         if self.role(settings, actor) == Some(Role::Administrator) {
             return Ok(());
         }
@@ -126,7 +134,7 @@ impl Roster {
     /// Nobody can remove or demote themselves, so one administrator always remains.
     pub(super) fn check_change(
         &self,
-        settings: &Settings,
+        settings: &Admission,
         actor: &str,
         address: &str,
     ) -> ApiResult<()> {
@@ -166,19 +174,27 @@ impl Roster {
     }
 
     /// A change of the settings can end a membership without a removal.
-    pub(super) fn is_usable(&self, settings: &Settings, key: &Key) -> bool {
+    pub(super) fn is_usable(&self, settings: &Admission, key: &Key) -> bool {
         [&key.owner, &key.creator].iter().all(|holder| self.role(settings, holder).is_some())
     }
 
-    pub(super) fn key(&self, settings: &Settings, secret: &str) -> Option<&Key> {
+    pub(super) fn key(&self, settings: &Admission, secret: &str) -> Option<&Key> {
         self.keys.get(&hash(secret)).filter(|key| self.is_usable(settings, key))
     }
 
-    pub(super) fn add_key(&mut self, settings: &Settings, secret: &str, key: Key) -> ApiResult<()> {
+    pub(super) fn add_key(
+        &mut self,
+        settings: &Admission,
+        secret: &str,
+        key: Key,
+    ) -> ApiResult<()> {
         self.check_administrator(settings, &key.creator)?;
         let length = key.name.chars().count();
         if !(1..=KEY_NAME_CHARS_MAX).contains(&length) || key.name.contains(char::is_control) {
             return Err(bad(format!("name: expected 1 to {KEY_NAME_CHARS_MAX} characters")));
+        }
+        if key.is_private && key.purpose == Purpose::Load {
+            return Err(bad("private: a key for loading reads nothing, so it takes no such grant"));
         }
         if self.keys.values().any(|other| other.name == key.name) {
             return Err(bad("name: another key has this name"));
@@ -217,8 +233,8 @@ impl Roster {
 mod tests {
     use super::*;
 
-    fn settings() -> Settings {
-        Settings { rules: vec!["@firm".parse().unwrap()], administrators: vec!["root@x".into()] }
+    fn settings() -> Admission {
+        Admission { rules: vec!["@firm".parse().unwrap()], administrators: vec!["root@x".into()] }
     }
 
     /// `a@x` is an administrator, and has created the key `secret` for `b@firm`.
@@ -226,7 +242,8 @@ mod tests {
         let mut roster = Roster::default();
         roster.invite("a@x", Some(Role::Administrator)).unwrap();
         let [id, name, owner, creator] = ["1", "BI", "b@firm", "a@x"].map(String::from);
-        let key = Key { id, name, purpose: Purpose::Sql, owner, creator, created: 5 };
+        let purpose = Purpose::Sql;
+        let key = Key { id, name, purpose, owner, creator, created: 5, is_private: false };
         roster.add_key(&settings(), "secret", key).unwrap();
         roster
     }
@@ -250,7 +267,29 @@ mod tests {
 
     #[test]
     fn a_key_stops_working_when_the_settings_no_longer_admit_its_owner() {
-        assert!(roster().key(&Settings::default(), "secret").is_none());
+        assert!(roster().key(&Admission::default(), "secret").is_none());
+    }
+
+    #[test]
+    fn the_settings_of_the_replica_that_started_last_apply_even_after_a_restore() {
+        let mut roster = Roster::default();
+        roster.claim_admission(None, 1);
+        assert!(roster == Roster::default());
+        let first = roster.claim_admission(Some(&Admission::default()), 9);
+        let mut restored = roster.clone();
+        // The clock of the second replica is behind.
+        let second = roster.claim_admission(Some(&settings()), 2);
+        roster.renew_admission(&Admission::default(), first);
+        restored.renew_admission(&settings(), second);
+        assert!(restored == roster && roster.admission == Some(settings()));
+        let end =
+            r#""admission":{"rules":["@firm"],"administrators":["root@x"]},"admission_since":10}"#;
+        assert!(serde_json::to_string(&roster).unwrap().ends_with(end));
+
+        // The site becomes public while a private replica is still running.
+        roster.claim_admission(None, 3);
+        roster.renew_admission(&settings(), second);
+        assert_eq!(roster.admission, None);
     }
 
     #[test]
@@ -292,11 +331,22 @@ mod tests {
         let text = concat!(
             r#"{"members":{"a@x":{"role":"administrator"}},"removed":["c@firm"],"#,
             r#""erasures":{"c@firm":{"since":7,"users":["u"]}},"keys":{"HASH":{"id":"1","#,
-            r#""name":"BI","purpose":"sql","owner":"b@firm","creator":"a@x","created":5}},"#,
-            r#""setup_link":{"hash":"HASH","expires":86400000}}"#,
+            r#""name":"BI","purpose":"sql","owner":"b@firm","creator":"a@x","created":5,"#,
+            r#""private":false}},"setup_link":{"hash":"HASH","expires":86400000}}"#,
         );
         let text = text.replace("HASH", "K7gNU3sdo-OL0wNhqoVWhr3g6s1xYv72ol_pe_Unols");
         assert_eq!(serde_json::to_string(&roster).unwrap(), text);
         assert!(serde_json::from_str::<Roster>(&text).unwrap() == roster);
+    }
+
+    #[test]
+    fn a_key_of_release_0_5_0_works_without_the_grant_private() {
+        let text = concat!(
+            r#"{"members":{"a@x":{"role":"administrator"}},"removed":[],"erasures":{},"keys":{"#,
+            r#""K7gNU3sdo-OL0wNhqoVWhr3g6s1xYv72ol_pe_Unols":{"id":"1","name":"BI","#,
+            r#""purpose":"sql","owner":"b@firm","creator":"a@x","created":5}},"setup_link":null}"#,
+        );
+        let stored: Roster = serde_json::from_str(text).unwrap();
+        assert!(stored == roster() && !stored.key(&settings(), "secret").unwrap().is_private);
     }
 }

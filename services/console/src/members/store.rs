@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use http::Method;
 use platbook_api::ApiError;
 use platbook_http::encode;
@@ -10,13 +11,22 @@ use platbook_protocol::problem::Code;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::roster::Roster;
 use crate::reply::ApiResult;
 use crate::service::Service;
 
 const ATTEMPTS_MAX: usize = 20;
+/// How long a change whose outcome is unknown waits for the roster.
+const REREAD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a change must have reached before it is reported as done.
+#[derive(Clone, Copy, PartialEq)]
+enum Durability {
+    Database,
+    Backup,
+}
 
 #[derive(Deserialize)]
 struct Stored {
@@ -102,11 +112,29 @@ impl Store {
         &self,
         change: impl Fn(&mut Roster) -> ApiResult<T>,
     ) -> ApiResult<T> {
+        self.replace(Durability::Database, change).await
+    }
+
+    /// Like [`Store::update`], for a change that takes access away, which a restore must not undo.
+    /// The alerts service recognizes such a change, and responds once it has reached the backup.
+    pub(super) async fn withdraw<T>(
+        &self,
+        change: impl Fn(&mut Roster) -> ApiResult<T>,
+    ) -> ApiResult<T> {
+        self.replace(Durability::Backup, change).await
+    }
+
+    async fn replace<T>(
+        &self,
+        durability: Durability,
+        change: impl Fn(&mut Roster) -> ApiResult<T>,
+    ) -> ApiResult<T> {
         for _ in 0..ATTEMPTS_MAX {
             let (version, old) = self.fetch().await?;
             let mut new = Roster::clone(&old);
             let result = change(&mut new)?;
-            if new == *old {
+            // An earlier attempt may have made this change without reaching the backup.
+            if new == *old && durability == Durability::Database {
                 return Ok(result);
             }
             let text = serde_json::to_string(&new).expect("the keys of its maps are strings");
@@ -121,9 +149,10 @@ impl Store {
                     return Ok(result);
                 }
                 Err(error) if error.code() == Code::PreconditionFailed => {}
-                Err(error) if error.code() == Code::NotReady => {
-                    let detail = "the change was not confirmed: check whether it was saved";
-                    return Err(ApiError::new(Code::OutcomeUnknown, detail));
+                Err(error) if error.code() == Code::OutcomeUnknown => {
+                    // If the change was saved, it must apply here before the caller hears of it.
+                    let _ = timeout(REREAD_TIMEOUT, self.fetch()).await;
+                    return Err(error);
                 }
                 Err(error) => return Err(error),
             }
@@ -152,10 +181,12 @@ impl Store {
         let roster = self.read().await?;
         let Some(erasure) = roster.erasures.get(address) else { return Ok(()) };
         users.retain(|user| !erasure.users.contains(user));
-        for user in users.iter().chain(&erasure.users) {
+        let delete = async |user: &String| {
             let path = format!("/v1/users/{}", encode(user));
-            self.alerts.submit(Method::DELETE, &path, &Value::Null).await?;
-        }
-        Ok(())
+            self.alerts.submit(Method::DELETE, &path, &Value::Null).await.map(drop)
+        };
+        // While the backup fails, each deletion takes effect but waits and returns an error.
+        let deletions: Vec<_> = users.iter().chain(&erasure.users).map(delete).collect();
+        join_all(deletions).await.into_iter().collect()
     }
 }

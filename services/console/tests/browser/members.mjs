@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { it } from "node:test";
 import { audit, follow, press, see, visit } from "./chromium.mjs";
-import { home, startConsole } from "./fixture.mjs";
+import { home, SIGN_IN, startConsole } from "./fixture.mjs";
 import { amend, dir, kill, run, takeEmail, until, urls, write } from "./site.mjs";
 
 const IMAGE =
@@ -101,12 +101,14 @@ async function readShared(owner, reader) {
   await press(owner, "Share");
   const link = await owner.getByLabel("Link", { exact: true }).inputValue();
   await press(owner, "Cancel");
-  await reader.goto(link);
+  await reader.goto(link.replace("/report/", "/valuation/"));
+  await reader.waitForURL(link);
   await reader.locator("img.leaflet-tile-loaded").first().waitFor();
-  const path = link.replace("/report/", "/api/estimates/");
+  const path = link.replace("/report/", "/api/report/");
   const headers = { "Platbook-Share": new URL(link).searchParams.get("share") };
   const response = await reader.request.get(path.split("?")[0], { headers });
-  return { text: await reader.locator("main").innerText(), valuation: await response.json() };
+  const { valuation } = await response.json();
+  return { text: await reader.locator("main").innerText(), valuation };
 }
 
 async function checkSellersReport(owner, seller) {
@@ -173,6 +175,12 @@ export function memberTests() {
     await owner.locator("[name=owner]").selectOption("partner@example.net");
     await press(owner, "Create key");
     assert.match(await owner.locator("#secret").innerText(), /^pbk_\w{64}$/);
+    await see(owner, "Public data only");
+    await owner.getByLabel("Name").fill("Mirror");
+    await owner.getByLabel("Include private data").check();
+    await press(owner, "Create key");
+    await see(owner, "Includes private data");
+    assert(!(await owner.getByLabel("Include private data").isChecked()));
     await audit(owner, "members");
 
     const partner = await visit((await takeEmail("partner@example.net", "has invited you"))[0]);
@@ -222,5 +230,8 @@ export function memberTests() {
     await see(owner, "Turn on streets");
     assert.equal(await owner.locator(".gallery, img.leaflet-tile").count(), 0);
     await kill("firm");
+    // The console that started last decides who gets emails, and later tests use the public one.
+    await kill("web");
+    await startConsole("web", SIGN_IN);
   });
 }

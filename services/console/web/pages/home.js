@@ -6,7 +6,7 @@ import { loadEntries } from "../core/entries.js";
 import { html, inputOf, nothing, submitted } from "../core/html.js";
 import { query, setQuery } from "../core/navigation.js";
 import { termsOf } from "../core/offer.js";
-import { invalidTerms } from "../core/terms.js";
+import { invalidTerms, TERMS } from "../core/terms.js";
 import { HomeMap } from "../map/map.js";
 import { pinOf } from "../ui/card.js";
 import { comparablePin, comparables } from "../ui/comparables.js";
@@ -15,7 +15,7 @@ import { panel } from "../ui/layout.js";
 import { OfferForm } from "../ui/offer.js";
 import { verdict } from "../ui/offer-result.js";
 import { loaded, notEnabled } from "../ui/states.js";
-import { summary } from "../ui/valuation.js";
+import { repairedLine, summary } from "../ui/valuation.js";
 
 /** @type {(signal: AbortSignal) => Promise<Valuation | null>} */
 const readValue = async (signal) => {
@@ -57,6 +57,15 @@ const homePin = (text) => {
   ];
 };
 
+function hideTermsUntilPrinted() {
+  const { href, pathname } = location;
+  const facts = new URLSearchParams([...query()].filter(([name]) => !TERMS.includes(name)));
+  history.replaceState(history.state, "", `${pathname}?${facts}`);
+  addEventListener("afterprint", () => history.replaceState(history.state, "", href), {
+    once: true,
+  });
+}
+
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
   if (!about.comps) {
@@ -79,6 +88,8 @@ export function show(page) {
   /** Whether the form has changed since the displayed value was requested. */
   let isChanged = false;
 
+  // Browsers print the page's URL, which has the buyer's costs.
+  addEventListener("beforeprint", hideTermsUntilPrinted, { signal: page.signal });
   map.onSelect = (point) => {
     const field = input("at");
     if (field) field.value = point.map((degrees) => degrees.toFixed(5)).join(", ");
@@ -109,12 +120,15 @@ export function show(page) {
   /** @param {Valuation | null} found */
   function result(found) {
     if (!found) return nothing;
-    const decision = found.offer?.figures
-      ? html`<div class="screen">${verdict(found.offer)}</div>`
-      : nothing;
+    // The printout is for the owner, so what a buyer expects stays on the screen.
+    const own = [
+      found.estimate != null && found.after_repair ? repairedLine(found) : nothing,
+      found.offer?.figures ? verdict(found.offer) : nothing,
+    ].filter((part) => part !== nothing);
+    const decision = own.length ? html`<div class="screen stack">${own}</div>` : nothing;
     return panel(
       isChanged ? "Value before your changes" : "Market value today",
-      summary(found, { decision }),
+      summary(found, { decision, isNeutral: true }),
     );
   }
 

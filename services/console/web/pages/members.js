@@ -2,8 +2,9 @@
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
 import { time } from "../core/format.js";
-import { html, nothing, submitted } from "../core/html.js";
+import { html, inputOf, nothing, submitted } from "../core/html.js";
 import { adminTabs } from "../ui/admin-tabs.js";
+import { checkbox } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { badge, panel } from "../ui/layout.js";
 import { failure, loaded, notEnabled, toast } from "../ui/states.js";
@@ -12,7 +13,7 @@ import { failure, loaded, notEnabled, toast } from "../ui/states.js";
  * @typedef {{email: string, administrator: boolean, editable: boolean,
  *   status: keyof typeof STATUSES}} Person
  * @typedef {{id: string, name: string, purpose: keyof typeof PURPOSES, owner: string,
- *   creator: string, created: number}} Key
+ *   creator: string, created: number, private: boolean}} Key
  * @typedef {{members: Person[], more: boolean, domains: string[], keys: Key[]}} Roster
  * @typedef {<T>(method: string, path: string, body?: object) => Promise<T>} Change
  */
@@ -43,8 +44,9 @@ const invite = async (email, change) => {
 
 /** @type {(fields: FormData, change: Change) => Promise<unknown>} Returns a view of the secret. */
 const createKey = async (fields, change) => {
+  const key = { ...Object.fromEntries(fields), private: fields.has("private") };
   /** @type {{secret: string}} */
-  const { secret } = await change("POST", "/api/keys", Object.fromEntries(fields));
+  const { secret } = await change("POST", "/api/keys", key);
   const use =
     fields.get("purpose") === "sql"
       ? "Use it as the password of psql or a BI tool."
@@ -83,7 +85,8 @@ const personRow = (person, keys, change, admit) => {
 };
 
 /** @type {(key: Key, change: Change) => unknown} */
-const keyRow = ({ id, name, purpose, owner, created }, change) => {
+const keyRow = ({ id, name, purpose, owner, created, private: isPrivate }, change) => {
+  const view = isPrivate ? badge("Includes private data", "warn") : badge("Public data only");
   const revoke = () =>
     openDialog({
       title: `Revoke ${name}?`,
@@ -92,7 +95,7 @@ const keyRow = ({ id, name, purpose, owner, created }, change) => {
       isDestructive: true,
       submit: () => change("DELETE", `/api/keys/${id}`),
     });
-  return html`<div class="entry"><div class="stack"><p class="row"><b>${name}</b>${badge(PURPOSES[purpose])}</p>
+  return html`<div class="entry"><div class="stack"><p class="row"><b>${name}</b>${badge(PURPOSES[purpose])}${purpose === "load" ? nothing : view}</p>
       <p class="note">For ${owner}, since ${time(created)}</p></div>
     <button aria-label="Revoke: ${name}" @click=${revoke}>Revoke</button></div>`;
 };
@@ -102,8 +105,8 @@ function admission({ members, domains, more }) {
   const rule = domains.length
     ? `Anyone with an address at ${domains.join(" or ")} can sign in until you remove them. Others need an invitation.`
     : "Only the members on this list can sign in.";
-  const outsiders = html`<p class="notice warn">Some accounts are not members. They cannot sign in,
-    but their saved searches send emails until you remove them.</p>`;
+  const outsiders = html`<p class="notice warn">Some accounts are not members. They cannot sign in and get no emails.
+    Admit them, or remove them to delete their data.</p>`;
   return html`<p class="muted">${rule} ${more ? "There are more accounts than this list shows." : ""}</p>
     ${members.some(({ status }) => status === "outsider") ? outsiders : nothing}`;
 }
@@ -120,6 +123,11 @@ const keyFields = (members) => html`
         html`<option ?selected=${email === about.email?.toLowerCase()}>${email}</option>`,
     )}</select></label>`;
 
+const PRIVATE_CHOICE = html`${checkbox("private", "yes", "Include private data", false)}
+  <p class="note">Without this, a key sees what these pages show. With it, the key also sees homes whose sellers have
+    opted out, withheld addresses and private remarks such as lockbox codes, and can follow the stream of changes.
+    Choose it only if your MLS licence allows that for everyone who uses the program.</p>`;
+
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
   if (!about.members) {
@@ -131,6 +139,7 @@ export function show(page) {
   /** @type {{people?: unknown, keys?: unknown}} The outcome of the last action, in its panel. */
   let notices = {};
   let isBusy = false;
+  let isForLoading = false;
 
   /** @type {Change} */
   const change = async (method, path, body) => {
@@ -155,7 +164,20 @@ export function show(page) {
   /** @param {Event} event */
   const onInvite = (event) => admit(`${submitted(event).get("email")}`);
   /** @param {Event} event */
-  const onCreate = (event) => report("keys", createKey(submitted(event), change));
+  const onCreate = (event) => {
+    const fields = submitted(event);
+    // The next key must not inherit the grant.
+    const choice = /** @type {HTMLInputElement | null} */ (
+      page.root.querySelector("[name=private]")
+    );
+    if (choice) choice.checked = false;
+    report("keys", createKey(fields, change));
+  };
+  /** @param {Event} event */
+  const onChoose = (event) => {
+    isForLoading = new FormData(inputOf(event).form ?? undefined).get("purpose") === "load";
+    page.draw();
+  };
 
   /** @param {Roster} found */
   function view(found) {
@@ -164,8 +186,9 @@ export function show(page) {
         <button class="primary" ?disabled=${isBusy}>Invite</button></form>${notices.people}
       ${found.members.map((person) => personRow(person, found.keys, change, () => admit(person.email)))}`;
     const keys = html`<p class="muted">A key lets a program or BI tool do one thing, until you revoke it or remove its owner or creator.</p>
-      <form class="row" @submit=${onCreate}>${keyFields(found.members)}
-        <button class="primary" ?disabled=${isBusy}>Create key</button></form>${notices.keys}
+      <form class="stack" @submit=${onCreate} @change=${onChoose}><div class="row">${keyFields(found.members)}</div>
+        ${isForLoading ? nothing : PRIVATE_CHOICE}
+        <div class="row"><button class="primary" ?disabled=${isBusy}>Create key</button></div></form>${notices.keys}
       ${found.keys.map((key) => keyRow(key, change))}`;
     return html`${panel("People", people)}${panel("Keys", keys)}`;
   }

@@ -161,7 +161,9 @@ export function show(page, id) {
     const photos = home.listing.Pictures.slice(0, has("photos") ? PHOTOS_MAX : 0);
     const pins = has("map") ? pinsOf(found) : [];
     const edits = [...currentEdits(id)].filter(([name]) => !TERMS.includes(name));
-    const value = html`${summary(valuation, { isNeutral: true, withRepair: has("repair") })}
+    // The summary quotes the top comparable, which a link without that section does not receive.
+    const quoted = has("comparables") ? valuation : { ...valuation, comparables: [] };
+    const value = html`${summary(quoted, { isNeutral: true, withRepair: has("repair") })}
       ${edits.length ? html`<div class="badges">${edits.map((edit) => badge(editCaption(edit, cards)))}</div>` : nothing}`;
     const share = html`<button class="primary" @click=${() => shareReport(id, choices()).catch(toast)}>Share</button>`;
     const links = sharedLinks().filter(({ listing }) => isAuthor && listing === id);

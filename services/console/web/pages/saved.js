@@ -140,9 +140,9 @@ function ownWork(homes) {
 }
 
 /** @param {Email} email */
-const emailView = ({ subject, at, to, result, text }) => html`<details class="email">
+const emailView = ({ subject, at, to, result, text, withheld }) => html`<details class="email">
   <summary>${subject} <small>${joined([time(at), to, result !== "sent" && result])}</small></summary>
-  <p class="remarks">${text}</p></details>`;
+  ${text ? html`<p class="remarks">${text}</p>` : html`<p class="note">${withheld ? "This email showed a home or an address that is no longer public." : "The text of this email is not shown here."}</p>`}</details>`;
 
 /**
  * @param {{id: string, home: Card | null}[]} all
@@ -166,8 +166,16 @@ function favouritesView(all, addValues) {
 /** @param {string} [path] The resource to delete first. */
 async function signOut(path) {
   if (path) await request(path, { method: "DELETE" });
-  await request("/auth/session", { method: "DELETE" });
-  location.assign("/");
+  try {
+    await request("/auth/session", { method: "DELETE" });
+    location.assign("/");
+  } catch (error) {
+    // The console removes the cookie even if it cannot revoke the session.
+    /** @type {About} */
+    const now = await request("/api/about").catch(() => about);
+    if (now.user) throw error;
+    location.assign("/sign-in?unrevoked");
+  }
 }
 
 function accountView() {

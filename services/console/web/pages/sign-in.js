@@ -5,11 +5,13 @@ import { html, nothing, submitted } from "../core/html.js";
 import { query } from "../core/navigation.js";
 import { failure, notEnabled } from "../ui/states.js";
 
-/** Why single sign-on has returned to this page, by the parameter that it adds. */
+/** Why single sign-on or signing out has led to this page, by the parameter that it adds. */
 const FAILURES = {
   failed: "Single sign-on did not complete. Please try again.",
   refused: "This site is for members only. Ask an administrator to invite you.",
   unconfirmed: "Your identity provider did not confirm your email address, which members need.",
+  unrevoked:
+    "This browser is signed out, but the server did not confirm the end of the session. If its cookie may have been copied, sign in and select “Sign out everywhere”.",
 };
 
 /** @param {import("../core/page.js").Page} page */

@@ -10,6 +10,7 @@ import {
   excluding,
   openSharedLink,
   readValuation,
+  statedQuery,
   withEdits,
 } from "../core/estimates.js";
 import { joined, time } from "../core/format.js";
@@ -64,7 +65,13 @@ export function show(page, id) {
   }
   const edits = () => currentEdits(id);
   const own = page.load(() => loadEntries("valuations", "visits"));
-  const link = page.load((signal) => openSharedLink(id, signal));
+  const link = page.load(async (signal) => {
+    const isOpen = await openSharedLink(id, signal);
+    // The link of a report opens only the report, so this page waits until it is replaced.
+    if (isOpen && query().has("share") && statedQuery().has("sections"))
+      await new Promise(() => location.replace(reportPath(id) + location.search));
+    return isOpen;
+  });
   const homes = page.load(
     async (signal) => {
       await link.available;

@@ -130,7 +130,7 @@ function method({ card, value, estimate, basis, as_of: day }) {
 }
 
 /** @param {Estimate} valuation */
-function repairedLine({ after_repair: repaired }) {
+export function repairedLine({ after_repair: repaired }) {
   if (!repaired?.value) return nothing;
   const { price, p10, p90 } = repaired.value;
   return html`<p>Value after repair: <b>${money(price)}</b>

@@ -94,6 +94,41 @@ async fn create_keys(firm: &Firm, owner: &User) -> Vec<String> {
     secrets
 }
 
+/// Checks that `reader` has the public view, and returns a key that has the grant `private`.
+async fn private_key(firm: &Firm, owner: &User, reader: &User) -> User {
+    let hidden = json!({"PostalCode": "98115", "InternetEntireListingDisplayYN": false,
+        "PrivateRemarks": "lockbox"});
+    firm.json(&firm.back_end, "router PUT /v1/listings/hidden", hidden).await;
+    let mut key = json!({"name": "all", "purpose": "load", "owner": ANALYST, "private": true});
+    assert_eq!(firm.status(owner, "console POST /api/keys", &key).await, 400);
+    key["purpose"] = "read".into();
+    let created = firm.json(owner, "console POST /api/keys", key).await;
+    let private = firm.site.bearer(Some(text(&created["secret"]).into()));
+    for (user, is_private) in [(reader, false), (&private, true)] {
+        assert_eq!(firm.json(user, "replica GET /auth/key", "").await["private"], is_private);
+        for path in ["zips/98115/listings", "listings/hidden", "listings?ids=hidden"] {
+            let (_, body) =
+                user.call("GET", &format!("{}/v1/{path}", firm.url("public")), "").await;
+            assert_eq!(body.contains("lockbox"), is_private, "{path}: {body}");
+        }
+    }
+    let (status, body) = reader.call("GET", &(firm.url("public") + "/v1/changes"), "").await;
+    assert!(status == 403 && body.contains("`private`") && body.contains("Members"), "{body}");
+    assert_eq!(firm.status(reader, "replica GET /v1/cluster?hashes=true", "").await, 403);
+    private
+}
+
+/// Signs out on one console, and checks on the other that a copy of the cookie is useless.
+async fn signing_out_revokes_the_cookie(firm: &Firm) {
+    let email = "leaver@example.com";
+    let copy = firm.redeem("/auth/session", &firm.request_link(email).await).await;
+    let phone = firm.redeem("/auth/session", &firm.request_link(email).await).await;
+    firm.json(&copy, "console DELETE /auth/session", "").await;
+    assert_eq!(firm.status(&copy, "replica GET /api/listings?ids=home", "").await, 401);
+    // The user's other sessions continue.
+    firm.json(&phone, "replica DELETE /api/account", "").await;
+}
+
 /// Returns a stranger who has a link from `author`.
 async fn guest(firm: &Firm, author: &User) -> User {
     let shared = json!({"listing": "home", "edits": ""});
@@ -132,6 +167,8 @@ async fn every_route_refuses_a_stranger_and_all_that_a_removed_member_held() {
     std::fs::write(firm.site.path("key"), &secrets[1]).unwrap();
     let export = format!("export --router {} --bearer-file key", firm.url("public"));
     assert!(firm.site.run(&export).contains("Main St"));
+    let follower = private_key(&firm, &owner, &reader).await;
+    signing_out_revokes_the_cookie(&firm).await;
     let guest = guest(&firm, &analyst).await;
     for member in [&analyst, &owner] {
         firm.json(member, "console PUT /api/account/searches/a", json!({"zip": ["98004"]})).await;
@@ -142,7 +179,7 @@ async fn every_route_refuses_a_stranger_and_all_that_a_removed_member_held() {
     let public = firm.url("public");
     let streams = [
         analyst.open("GET", &format!("{public}/api/live?zip=98103"), "").await,
-        reader.open("GET", &format!("{public}/v1/changes?zip=98103"), "").await,
+        follower.open("GET", &format!("{public}/v1/changes?zip=98103"), "").await,
     ];
 
     firm.json(&owner, &format!("console DELETE /api/members/{ANALYST}"), "").await;
@@ -191,6 +228,12 @@ async fn an_interrupted_removal_is_finished(firm: &Firm) {
         if is_done { Ok(()) } else { Err(found) }
     });
     erased.await.expect("a console finishes the removal");
+    // The same write has dropped the rules that the alerts service applies to emails.
+    let published = wait::until("the roster has the rules", TIMEOUT, async || {
+        let roster = firm.json(&firm.back_end, "alerts GET /v1/roster", "").await;
+        if text(&roster["text"]).contains(r#"["@example.com"]"#) { Ok(()) } else { Err(roster) }
+    });
+    published.await.expect("a console publishes its settings again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

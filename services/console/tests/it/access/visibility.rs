@@ -21,6 +21,7 @@ impl Fixture {
         let mut listing = json!({
             "ListingKey": id, "PostalCode": zip, "ListPrice": price, "City": format!("Town{zip}"),
             "StreetName": format!("Street{price}"), "Latitude": 47.6, "Longitude": -122.3,
+            "ListAgentEmail": "agent@example.com",
             "PrivateRemarks": "lockbox", "Media": [{"MediaURL": "https://img.example/1.jpg"}],
         });
         flags.iter().for_each(|flag| listing[*flag] = false.into());
@@ -48,9 +49,9 @@ impl Fixture {
     async fn start() -> Fixture {
         let site = Site::with_store().await;
         let mut fixture = Fixture {
-            back_end: site.token("app", "read,write"),
-            ada: site.token("ada", "read,account"),
-            partner: site.token("partner", "read"),
+            back_end: site.token("app", "read,write,users"),
+            ada: site.token("ada", "browse,account"),
+            partner: site.token("partner", "browse"),
             site,
         };
         let export =
@@ -122,6 +123,10 @@ impl Fixture {
         let partner = &self.partner;
         assert_eq!(self.get(partner, "markets/98103").await["total"], 2);
         assert_eq!(self.get(partner, "search?q=10001").await["total"], 0);
+        for (user, email) in [(partner, json!(null)), (&self.back_end, json!("agent@example.com"))]
+        {
+            assert_eq!(self.get(user, "timeline/inside").await["contact"]["email"], email);
+        }
         assert_eq!(self.get(partner, "timeline/outside").await["events"], json!([]));
         let prices = column(&self.get(partner, "timeline/--moved").await["events"], "price");
         assert_eq!(column(&prices, "amount"), json!([7]));
