@@ -195,7 +195,7 @@ impl Site {
         self.bearer(Some(crypto::sign(&self.issuer_key(), "1", &claims).expect("a signature")))
     }
 
-    fn user(&self, tls: &str, token: Option<String>) -> User {
+    pub(crate) fn user(&self, tls: &str, token: Option<String>) -> User {
         let source = Source::directory(self.dir.path().join(tls));
         let identity = Identity::open(source, IdentityUsage::Client).expect("valid TLS files");
         let http = Client::with_tls(identity.client_config().expect("a configuration"));
