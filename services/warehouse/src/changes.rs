@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::column::{BatchBuilder, Column, Kind, Value, arrow_schema};
 use crate::error::WarehouseError;
 use crate::file::{Effort, Encoded, FileWriter};
+pub use crate::listing::mapping_of_model;
 use crate::listing::{self, Interpreter};
 use crate::month::Month;
 use crate::origin;

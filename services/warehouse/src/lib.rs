@@ -57,6 +57,7 @@ pub mod progress;
 mod ranges;
 pub mod rebuild;
 pub mod repair;
+pub mod restrictions;
 mod resync;
 mod retention;
 mod rewrite;

@@ -13,6 +13,10 @@ use crate::column::{BatchBuilder, Column, Kind, Value};
 use crate::error::WarehouseError;
 use crate::table::Table;
 
+/// The `visibility` of a listing that the public may see with its address.
+pub(crate) const PUBLIC: &str = "public";
+/// The `visibility` of a listing that the public may see without its address.
+pub(crate) const ADDRESS_WITHHELD: &str = "address_withheld";
 /// The `visibility` of a listing that the public may not see.
 pub(crate) const HIDDEN: &str = "hidden";
 
@@ -121,8 +125,8 @@ pub(crate) fn columns() -> impl Iterator<Item = Column> {
 
 pub(crate) fn visibility(listing: &Listing<'_>) -> &'static str {
     match listing.visibility() {
-        Visibility::Public => "public",
-        Visibility::AddressWithheld => "address_withheld",
+        Visibility::Public => PUBLIC,
+        Visibility::AddressWithheld => ADDRESS_WITHHELD,
         Visibility::Hidden(_) => HIDDEN,
     }
 }
@@ -140,6 +144,11 @@ fn state<'a>(listing: &Listing<'a>) -> Option<Cow<'a, str>> {
         return Some(text);
     }
     Some(states::find(&text).map_or(text, |(code, _)| Cow::Borrowed(code)))
+}
+
+/// Returns the fingerprint of the field mapping in a value of the column `model`.
+pub fn mapping_of_model(model: &str) -> Option<u64> {
+    u64::from_str_radix(model.split(' ').next()?, 16).ok()
 }
 
 /// Interprets bodies with the process's field mapping and a table's time zone.
@@ -165,7 +174,7 @@ impl Interpreter {
     }
 
     pub(crate) fn has_mapping_of(&self, model: &str) -> bool {
-        model.split(' ').next() == self.model.split(' ').next()
+        mapping_of_model(model) == mapping_of_model(&self.model)
     }
 
     pub(crate) fn has_time_zone_of(&self, model: &str) -> bool {
