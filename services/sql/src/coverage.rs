@@ -9,17 +9,12 @@ use std::sync::{Arc, Mutex};
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::pruning::PruningStatistics;
-use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, ScalarValue};
-use datafusion::datasource::{provider_as_source, source_as_provider};
-use datafusion::error::Result;
-use datafusion::logical_expr::{LogicalPlan, TableScan};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use platbook_protocol::TimeMs;
 use platbook_warehouse::gaps::Gap;
 use platbook_warehouse::month::Month;
 
-use crate::files::Files;
 use crate::prune::MONTH;
 
 /// The gaps of the tables, and those of them that the scans of one query have covered.
@@ -82,26 +77,6 @@ impl Coverage {
             hull.period()
         ))
     }
-}
-
-/// Gives a [`Reach`] to the scans of the tables that `is_chosen` in the plan of a view.
-pub(crate) fn with_reach(
-    plan: LogicalPlan,
-    reach: Reach,
-    is_chosen: impl Fn(&str) -> bool,
-) -> Result<LogicalPlan> {
-    let replace = |node| match node {
-        LogicalPlan::TableScan(scan) if is_chosen(scan.table_name.table()) => {
-            let provider = source_as_provider(&scan.source)?;
-            let Some(files) = provider.downcast_ref::<Files>() else {
-                return Ok(Transformed::no(LogicalPlan::TableScan(scan)));
-            };
-            let source = provider_as_source(Arc::new(files.clone().with_reach(reach)));
-            Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })))
-        }
-        node => Ok(Transformed::no(node)),
-    };
-    Ok(plan.transform_down_with_subqueries(replace)?.data)
 }
 
 /// The bounds of the rows that a gap can have made wrong or left out.

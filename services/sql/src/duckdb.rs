@@ -11,8 +11,8 @@ use platbook_warehouse::corrections::CORRECTIONS_TABLE;
 
 use crate::engine::TABLES;
 use crate::listings_at::Selection;
-use crate::query::{NOW, Query, SALES, SALES_SQL};
-use crate::{gaps, listings_at};
+use crate::query::{NOW, Query};
+use crate::{gaps, listings_at, sales};
 
 const SETUP: &str = "INSTALL delta; LOAD delta;
 SET TimeZone = 'UTC';
@@ -42,8 +42,8 @@ pub(crate) fn translate(at: &Location, query: &Query) -> anyhow::Result<String> 
         let path = format!("{at}/{name}").replace('\'', "''");
         lines.push(format!("CREATE VIEW {name} AS FROM delta_scan('{path}');"));
     }
-    if query.mentions(SALES) {
-        lines.push(format!("CREATE VIEW {SALES} AS {};", SALES_SQL.trim()));
+    if query.mentions(sales::NAME) {
+        lines.push(format!("CREATE VIEW {} AS {};", sales::NAME, sales::SQL.trim()));
     }
     let mut query = Query { sql: with_integer_division(&query.sql)?, ..query.clone() };
     for name in [listings_at::NAME, listings_at::KNOWN_NAME] {

@@ -16,7 +16,7 @@ use datafusion::prelude::{DataFrame, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
 use object_store::ObjectStore;
 use platbook_delta::scope::Scope;
-use platbook_server::Clock;
+use platbook_server::{Clock, View};
 use platbook_storage::Location;
 use platbook_warehouse::column::Column;
 use platbook_warehouse::corrections::{CORRECTIONS_TABLE, correction_columns, published};
@@ -28,11 +28,13 @@ use platbook_warehouse::{by_zip, changes, history, market};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
-use crate::coverage::{Coverage, Reach, with_reach};
-use crate::files::Files;
+use crate::coverage::{Coverage, Reach};
+use crate::files::{Exposure, Files, map_scans};
 use crate::listings_at::{self, ListingsAt};
-use crate::query::{Query, SALES, SALES_SQL};
-use crate::{gaps, json, planner, warnings};
+use crate::public::present::Present;
+use crate::public::{Mask, NullColumns, Purpose};
+use crate::query::Query;
+use crate::{gaps, json, planner, sales, warnings};
 
 /// The minimum memory that sorting needs.
 const MEMORY_MIB_MIN: usize = 64;
@@ -90,6 +92,21 @@ impl Handle {
         });
         read.await?
     }
+
+    /// Returns a copy of the latest version, which delays no other reader.
+    pub(crate) async fn copy(&self) -> Result<Table, WarehouseError> {
+        let missing = || WarehouseError::Missing { table: self.name.to_string() };
+        Ok(self.pin().await?.ok_or_else(missing)?.clone())
+    }
+}
+
+/// How long an engine is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    /// For one query, which looks up the present visibility of only the sales that it reads.
+    Command,
+    /// For many queries, which share the present visibility of all listings.
+    Server,
 }
 
 /// The tables and the memory that all queries of a process share.
@@ -105,10 +122,16 @@ pub(crate) struct Engine {
     pub(crate) index: Handle,
     copies: Handle,
     whole_months: Arc<WholeMonths>,
+    lifetime: Lifetime,
+    pub(crate) present: Present,
 }
 
 impl Engine {
-    pub(crate) fn new(at: &Location, memory_mib: usize) -> anyhow::Result<Engine> {
+    pub(crate) fn new(
+        at: &Location,
+        memory_mib: usize,
+        lifetime: Lifetime,
+    ) -> anyhow::Result<Engine> {
         let pool = Arc::new(FairSpillPool::new(memory_mib.max(MEMORY_MIB_MIN) << 20));
         let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc()?;
         let storage = at.open()?;
@@ -118,24 +141,26 @@ impl Engine {
         runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
         let handle =
             |name, scope| Handle { storage: storage.clone(), name, scope, state: Arc::default() };
+        let header = handle(changes::TABLE, Scope::header());
         Ok(Engine {
             at: at.clone(),
             url,
             runtime,
             tables: TABLES.map(|name| handle(name, Scope::files(|_| true))),
-            header: handle(changes::TABLE, Scope::header()),
+            present: Present::new(header.clone()),
+            header,
             state: handle(STATE_TABLE, Scope::header()),
             published: handle(CORRECTIONS_TABLE, Scope::header()),
             index: handle(STATE_TABLE, index_scope()),
             copies: handle(by_zip::TABLE, Scope::files(|_| true)),
             whole_months: Arc::default(),
+            lifetime,
         })
     }
 
     /// Returns `listing_changes` without its files.
     pub(crate) async fn header(&self) -> Result<Table, WarehouseError> {
-        let missing = || WarehouseError::Missing { table: changes::TABLE.to_string() };
-        Ok(self.header.pin().await?.ok_or_else(missing)?.clone())
+        self.header.copy().await
     }
 
     async fn freshness(&self, changes: &Table) -> Result<Freshness, WarehouseError> {
@@ -146,8 +171,8 @@ impl Engine {
         }
     }
 
-    /// Creates a session in which `query` can be planned.
-    pub(crate) async fn session(&self, query: &Query) -> anyhow::Result<Session> {
+    /// Creates a session in which `query` can be planned, with the tables of a view.
+    pub(crate) async fn session(&self, query: &Query, view: View) -> anyhow::Result<Session> {
         let mut config = SessionConfig::new().with_information_schema(true);
         config.options_mut().execution.parquet.pushdown_filters = true;
         config.options_mut().set("datafusion.execution.time_zone", "+00:00")?;
@@ -165,22 +190,18 @@ impl Engine {
         drop(corrections);
         context.register_table(gaps::PROGRESS_TABLE, Arc::new(progress))?;
         let coverage = Coverage::new(missed);
+        let nulls = NullColumns::default();
         let mut session =
-            Session { context, pins: BTreeMap::new(), warnings: Vec::new(), coverage };
+            Session { context, pins: BTreeMap::new(), warnings: Vec::new(), coverage, nulls };
         if TABLES[1..].iter().any(|name| query.reads(name)) {
             session.warnings.extend(warnings::staleness(self.freshness(&header).await?, &self.at));
         }
-        self.register_tables(&mut session, query).await?;
-        let lists_tables =
-            ["show", "information_schema", "pg_"].iter().any(|word| query.mentions(word));
-        let has_sales = [history::TABLE, market::EVENTS_TABLE]
-            .iter()
-            .all(|name| session.context.table_exist(*name).unwrap_or(false));
-        if has_sales && (lists_tables || query.mentions(SALES)) {
-            let (state, plan) = session.context.sql(SALES_SQL).await?.into_parts();
-            let plan = with_reach(plan, Reach::Nothing, |table| table == history::TABLE)?;
-            session.context.register_table(SALES, DataFrame::new(state, plan).into_view())?;
+        // This can take long, so it precedes the pins, which would delay other queries.
+        if self.masks_listings(query, view) {
+            self.present.reach(&header).await?;
         }
+        self.register_tables(&mut session, query, view).await?;
+        self.register_sales(&session, query).await?;
         let corrections = session.pins.get(CORRECTIONS_TABLE);
         let function = ListingsAt {
             name: listings_at::NAME,
@@ -198,8 +219,57 @@ impl Engine {
         Ok(session)
     }
 
-    /// Pins the tables that the query reads, and registers all.
-    async fn register_tables(&self, session: &mut Session, query: &Query) -> anyhow::Result<()> {
+    /// Returns whether a query reads a table, also through a view or a function. A scan of any
+    /// other table fails.
+    fn reads(&self, query: &Query, table: &str) -> bool {
+        let joins_changes = self.lifetime == Lifetime::Command && query.mentions(sales::NAME);
+        query.reads(table)
+            || listings_at::reads(query, table)
+            || (joins_changes && table == changes::TABLE)
+    }
+
+    /// Returns whether a query can scan a table whose mask needs the present restrictions.
+    fn masks_listings(&self, query: &Query, view: View) -> bool {
+        let statistics = [market::TABLE, market::ALL_MARKETS_TABLE];
+        let mut listings = TABLES.iter().filter(|name| !statistics.contains(name));
+        (view == View::Public && listings.any(|name| self.reads(query, name)))
+            || (self.lifetime == Lifetime::Server && query.mentions(sales::NAME))
+    }
+
+    fn mask(&self, session: &Session, table: &str, purpose: Purpose) -> Option<Mask> {
+        Mask::new(table, purpose, self.present.restrictions.clone(), session.nulls.clone())
+    }
+
+    async fn register_sales(&self, session: &Session, query: &Query) -> anyhow::Result<()> {
+        let context = &session.context;
+        let is_named = [sales::NAME, "show", "information_schema", "pg_"];
+        let is_named = is_named.iter().any(|word| query.mentions(word));
+        if !is_named || sales::TABLES.iter().any(|it| !context.table_exist(*it).unwrap_or(false)) {
+            return Ok(());
+        }
+        let sql = match self.lifetime {
+            Lifetime::Command => sales::SQL.to_string(),
+            Lifetime::Server => sales::of_masked_tables(),
+        };
+        let (state, plan) = context.sql(&sql).await?.into_parts();
+        let plan = map_scans(plan, |table, mut files| {
+            if self.lifetime == Lifetime::Server {
+                let mask = self.mask(session, table, Purpose::Sales);
+                files = files.with_mask(mask.expect("the view reads public tables"));
+            }
+            if table == market::EVENTS_TABLE { files } else { files.with_reach(Reach::Nothing) }
+        })?;
+        context.register_table(sales::NAME, DataFrame::new(state, plan).into_view())?;
+        Ok(())
+    }
+
+    /// Pins the tables that the query reads, and registers all that the view has.
+    async fn register_tables(
+        &self,
+        session: &mut Session,
+        query: &Query,
+        view: View,
+    ) -> anyhow::Result<()> {
         // Any version of the copies is correct, and so is none.
         if by_zip::COPIED.iter().any(|name| query.reads(name)) {
             match self.copies.pin().await {
@@ -210,15 +280,21 @@ impl Engine {
         // Every session pins in this order, so no two can wait for each other. It is the reverse
         // of a round's commits, so the history has every correction that is listed.
         for handle @ Handle { name, .. } in self.tables.iter().rev() {
-            if query.reads(name) || listings_at::reads(query, name) {
+            let exposure = match view {
+                View::Full(access) => Some(Exposure::Stored(access)),
+                View::Public => self.mask(session, name, Purpose::Table).map(Exposure::Masked),
+            };
+            let Some(exposure) = exposure else { continue };
+            let columns = columns(name).into_iter();
+            if self.reads(query, name) {
                 match handle.pin().await? {
                     Some(pinned) => drop(session.pins.insert(name, Arc::new(pinned))),
                     // The derived tables are created by the first round of maintenance. Until
                     // then, the view of the sales is empty, and the warning above says why.
                     None if *name == CORRECTIONS_TABLE
-                        || (query.mentions(SALES) && SALES_SQL.contains(name)) =>
+                        || (query.mentions(sales::NAME) && sales::TABLES.contains(name)) =>
                     {
-                        let files = Files::new(&self.url, Weak::new(), columns(name).into_iter());
+                        let files = Files::new(&self.url, Weak::new(), columns, exposure);
                         let empty = EmptyTable::new(files.schema());
                         session.context.register_table(*name, Arc::new(empty))?;
                         continue;
@@ -226,7 +302,7 @@ impl Engine {
                     None => continue,
                 }
             }
-            let files = Files::new(&self.url, session.table(name), columns(name).into_iter());
+            let files = Files::new(&self.url, session.table(name), columns, exposure);
             let files = files.with_copies(session.table(by_zip::TABLE));
             let files = files.with_coverage(&session.coverage);
             session.context.register_table(*name, Arc::new(files))?;
@@ -235,7 +311,7 @@ impl Engine {
     }
 }
 
-fn columns(table: &str) -> Vec<Column> {
+pub(crate) fn columns(table: &str) -> Vec<Column> {
     match table {
         changes::TABLE => changes::columns().collect(),
         history::TABLE => history::columns().collect(),
@@ -253,6 +329,7 @@ pub(crate) struct Session {
     /// Reasons why the result may not be what the user expects.
     pub(crate) warnings: Vec<String>,
     pub(crate) coverage: Arc<Coverage>,
+    pub(crate) nulls: NullColumns,
 }
 
 /// Returns the options that forbid every change.

@@ -5,20 +5,24 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue, plan_err};
-use datafusion::datasource::TableType;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
+use datafusion::datasource::{TableType, provider_as_source, source_as_provider};
 use datafusion::error::Result;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, LogicalPlan, Operator, TableProviderFilterPushDown, TableScan,
+};
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::union::UnionExec;
 use platbook_delta::action::Add;
+use platbook_server::FullAccess;
 use platbook_warehouse::column::Column;
 use platbook_warehouse::lookup::files_within;
 use platbook_warehouse::table::Table;
@@ -27,9 +31,17 @@ use crate::copies::Request;
 use crate::coverage::{Coverage, Reach};
 use crate::engine::Pinned;
 use crate::prune::{self, DataFile};
+use crate::public::{Mask, MaskExec, Purpose};
 
 /// `IN` lists of up to this many values prune files.
 const IN_LIST_MAX: usize = 1_000;
+
+/// What a scan returns of the stored rows.
+#[derive(Clone, Debug)]
+pub(crate) enum Exposure {
+    Stored(FullAccess),
+    Masked(Mask),
+}
 
 /// The files of a table.
 #[derive(Clone, Debug)]
@@ -40,6 +52,7 @@ pub(crate) struct Files {
     copies: Weak<Pinned>,
     coverage: Weak<Coverage>,
     reach: Reach,
+    exposure: Exposure,
 }
 
 impl Files {
@@ -48,6 +61,7 @@ impl Files {
         url: &ObjectStoreUrl,
         table: Weak<Pinned>,
         columns: impl Iterator<Item = Column>,
+        exposure: Exposure,
     ) -> Files {
         let fields = columns.map(|column| Field::new(column.name, column.kind.arrow(), true));
         let month = Arc::new(Field::new(prune::MONTH, DataType::Utf8, true));
@@ -61,6 +75,7 @@ impl Files {
             copies: Weak::new(),
             coverage: Weak::new(),
             reach: Reach::Filtered,
+            exposure,
         }
     }
 
@@ -76,6 +91,18 @@ impl Files {
 
     pub(crate) fn with_reach(self, reach: Reach) -> Files {
         Files { reach, ..self }
+    }
+
+    pub(crate) fn with_mask(self, mask: Mask) -> Files {
+        Files { exposure: Exposure::Masked(mask), ..self }
+    }
+
+    /// Changes the purpose of the mask, if there is one.
+    pub(crate) fn with_purpose(self, purpose: Purpose) -> Files {
+        match self.exposure.clone() {
+            Exposure::Masked(mask) => self.with_mask(mask.with_purpose(purpose)),
+            Exposure::Stored(_) => self,
+        }
     }
 
     /// Returns the files that can have rows that satisfy the filters, which accept only `zips`.
@@ -107,6 +134,57 @@ impl Files {
         let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());
         Ok(matching.unwrap_or(candidates))
     }
+
+    /// Returns the plan that reads the stored rows.
+    async fn read(
+        &self,
+        state: &dyn Session,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let Some(table) = self.table.upgrade() else {
+            return plan_err!("cannot read a table that the query does not name");
+        };
+        let zips = filters.iter().find_map(zips_of).filter(|zips| zips.len() <= IN_LIST_MAX);
+        let mut files = self.select(state, &table, filters, zips.as_deref())?;
+        let mut copied = None;
+        if let Some(copies) = self.copies.upgrade() {
+            let columns = self.projected(projection)?;
+            let request = Request { table: table.name(), columns, filters, zips: zips.as_deref() };
+            copied = request.substitute(state, &self.url, &copies, &mut files).await?;
+        }
+        let files = files.into_iter().map(|(month, file)| {
+            let month = ScalarValue::Utf8(month.map(|month| month.to_string()));
+            partitioned(&table, file).with_partition_values(vec![month])
+        });
+        let projection = projection.map(<[usize]>::to_vec);
+        let public =
+            read_files(state, &self.url, self.schema.clone(), files.collect(), projection, limit)?;
+        UnionExec::try_new([public].into_iter().chain(copied).collect())
+    }
+
+    fn projected(&self, projection: Option<&[usize]>) -> Result<SchemaRef> {
+        let Some(places) = projection else { return Ok(self.schema()) };
+        Ok(Arc::new(self.schema().project(places)?))
+    }
+}
+
+/// Changes the provider of each table, given with its name, in the plan of a view.
+pub(crate) fn map_scans(
+    plan: LogicalPlan,
+    change: impl Fn(&str, Files) -> Files,
+) -> Result<LogicalPlan> {
+    let replace = |node| {
+        let LogicalPlan::TableScan(scan) = node else { return Ok(Transformed::no(node)) };
+        let provider = source_as_provider(&scan.source)?;
+        let Some(files) = provider.downcast_ref::<Files>() else {
+            return Ok(Transformed::no(LogicalPlan::TableScan(scan)));
+        };
+        let source = provider_as_source(Arc::new(change(scan.table_name.table(), files.clone())));
+        Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })))
+    };
+    Ok(plan.transform_down_with_subqueries(replace)?.data)
 }
 
 /// Returns whether a filter is a comparison that a month fails. This spares parsing the statistics
@@ -200,27 +278,15 @@ impl TableProvider for Files {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let Some(table) = self.table.upgrade() else {
-            return plan_err!("cannot read a table that the query does not name");
+        let wanted = self.projected(projection)?;
+        let mask = match &self.exposure {
+            Exposure::Masked(mask) if !mask.is_needless(&wanted) => mask,
+            _ => return self.read(state, projection, filters, limit).await,
         };
-        let zips = filters.iter().find_map(zips_of).filter(|zips| zips.len() <= IN_LIST_MAX);
-        let mut files = self.select(state, &table, filters, zips.as_deref())?;
-        let mut copied = None;
-        if let Some(copies) = self.copies.upgrade() {
-            let columns = match projection {
-                Some(places) => Arc::new(self.schema().project(places)?),
-                None => self.schema(),
-            };
-            let request = Request { table: table.name(), columns, filters, zips: zips.as_deref() };
-            copied = request.substitute(state, &self.url, &copies, &mut files).await?;
-        }
-        let files = files.into_iter().map(|(month, file)| {
-            let month = ScalarValue::Utf8(month.map(|month| month.to_string()));
-            partitioned(&table, file).with_partition_values(vec![month])
-        });
-        let projection = projection.map(<[usize]>::to_vec);
-        let public =
-            read_files(state, &self.url, self.schema.clone(), files.collect(), projection, limit)?;
-        UnionExec::try_new([public].into_iter().chain(copied).collect())
+        let filters: Vec<Expr> = filters.iter().filter(|it| mask.may_prune(it)).cloned().collect();
+        let inputs = mask.inputs(&self.schema(), &wanted)?;
+        // A limit would also count the rows that the mask drops.
+        let stored = self.read(state, Some(&inputs), &filters, None).await?;
+        Ok(MaskExec::above(stored, mask.clone(), wanted))
     }
 }

@@ -24,8 +24,10 @@ use platbook_warehouse::month::Month;
 use platbook_warehouse::whole_months::WholeMonths;
 use platbook_warehouse::{changes, history};
 
-use crate::coverage::{Reach, with_reach};
+use crate::coverage::Reach;
 use crate::engine::Pinned;
+use crate::files::map_scans;
+use crate::public::Purpose;
 use crate::query::{NOW, Query};
 
 pub(crate) const NAME: &str = "listings_at";
@@ -94,7 +96,11 @@ impl TableFunctionImpl for ListingsAt {
         let Some(plan) = planned else {
             return plan_err!("cannot plan {}: a table is missing", self.name);
         };
-        Ok(Arc::new(ViewTable::new(with_reach(plan?, Reach::At(at), |_| true)?, None)))
+        let plan = map_scans(plan?, |table, files| {
+            let purpose = if table == changes::TABLE { Purpose::Latest } else { Purpose::Table };
+            files.with_reach(Reach::At(at)).with_purpose(purpose)
+        })?;
+        Ok(Arc::new(ViewTable::new(plan, None)))
     }
 }
 

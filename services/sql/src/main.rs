@@ -17,9 +17,11 @@ mod planner;
 mod plot;
 mod print;
 mod prune;
+mod public;
 mod query;
 mod reductions;
 mod remedies;
+mod sales;
 mod serve;
 mod trino;
 mod warnings;
@@ -35,10 +37,11 @@ use platbook_program::output;
 use platbook_program::run::{self, EXIT_FAILURE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::interruptible;
+use platbook_server::View;
 use platbook_storage::Location;
 use platbook_warehouse::lookup::Locator;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, Lifetime};
 use crate::print::Format;
 use crate::query::Query;
 
@@ -122,6 +125,7 @@ fn main() {
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let mut cli = invocation.cli;
     logging::start(&cli.logging)?;
+    platbook_listing::configure(|name| invocation.file.table(name))?;
     // If the trace level passes this limit, DataFusion prints batches among the results, whatever
     // the filter.
     let is_verbose =
@@ -134,7 +138,7 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let longest = Duration::from_secs(cli.seconds);
     if let (PIPE, Some(at)) = (text.as_str(), &cli.at) {
         return interruptible(
-            async { pipe::run(Engine::new(at, cli.memory_mib)?, longest).await },
+            async { pipe::run(Engine::new(at, cli.memory_mib, Lifetime::Server)?, longest).await },
             false,
         );
     }
@@ -176,9 +180,9 @@ fn with_remedy(error: anyhow::Error) -> anyhow::Error {
 }
 
 async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> {
-    let engine = Engine::new(at, cli.memory_mib)?;
+    let engine = Engine::new(at, cli.memory_mib, Lifetime::Command)?;
     let query = &reductions::narrow(&engine, &Locator::default(), query.clone()).await?;
-    let mut session = engine.session(query).await?;
+    let mut session = engine.session(query, View::of_files()).await?;
     let narrowed = history::narrow(&engine, &mut session, query).await?;
     let planned = session.plan(narrowed.as_ref().unwrap_or(query)).await;
     // A warning can also explain why planning has failed.

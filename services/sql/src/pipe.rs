@@ -13,6 +13,7 @@ use datafusion::arrow::json::WriterBuilder;
 use datafusion::arrow::json::writer::LineDelimited;
 use futures_util::TryStreamExt;
 use platbook_protocol::TimeMs;
+use platbook_server::View;
 use platbook_warehouse::gaps::gaps;
 use platbook_warehouse::lookup::{Locator, Versions};
 use platbook_warehouse::month::Month;
@@ -29,6 +30,8 @@ use crate::{history, reductions};
 const TIMELINE: &str = "@timeline";
 /// The request `@gaps ZIP` returns the periods in which changes of the ZIP can be missing.
 const GAPS: &str = "@gaps";
+/// The console shows these rows as they are. It compares those of other queries with the store.
+const TRENDS: &str = "@trends";
 /// The columns of a version that takes effect at its own time.
 const VERSION: &str = "coalesce(effective_at, changed_at) AS began, zip, revision, body";
 
@@ -86,7 +89,8 @@ async fn answer(
         }
         [] => anyhow::bail!("the query is missing"),
     };
-    let mut session = engine.session(&query).await?;
+    let view = if words[0] == TRENDS { View::Public } else { View::of_files() };
+    let mut session = engine.session(&query, view).await?;
     let query = history::narrow(engine, &mut session, &query).await?.unwrap_or(query);
     let mut rows = session.plan(&query).await?.execute_stream().await?;
     drop(session);
@@ -110,7 +114,7 @@ async fn timeline(engine: &Engine, id: &str, versions: Option<Versions>) -> anyh
     }
     let sql = format!("SELECT id FROM listing_corrections WHERE {filter}");
     let probe = Query { sql, values: values.clone() };
-    let mut session = engine.session(&probe).await?;
+    let mut session = engine.session(&probe, View::of_files()).await?;
     if session.plan(&probe).await?.count().await? > 0 {
         let first = versions.map_or(Month::of(TimeMs(0)), |Versions { marks, since, .. }| {
             marks.into_iter().map(|(month, _)| month).fold(Month::of(since), Month::min)

@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal, Write};
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::csv;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json;
@@ -11,7 +10,7 @@ use datafusion::arrow::json::writer::{JsonArray, LineDelimited};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::execution::SendableRecordBatchStream;
 use futures_util::TryStreamExt;
-use platbook_program::output;
+use platbook_program::{csv, output};
 
 /// The maximum number of rows in table output.
 const TABLE_ROWS: usize = 1_000;
@@ -67,11 +66,12 @@ pub(crate) async fn print(
             Ok(out.write_all(b"\n").and_then(|()| out.flush())?)
         }
         Format::Csv => {
-            write_csv(&mut out, &RecordBatch::new_empty(rows.schema()), true)?;
+            let schema = rows.schema();
+            write_record(&mut out, schema.fields().iter().map(|field| csv::text(field.name())))?;
             while let Some(batch) = rows.try_next().await? {
-                write_csv(&mut out, &batch, false)?;
+                write_csv(&mut out, &batch)?;
             }
-            Ok(())
+            Ok(out.flush()?)
         }
     }
 }
@@ -84,12 +84,28 @@ fn cause(error: ArrowError) -> anyhow::Error {
     }
 }
 
-fn write_csv(out: &mut impl Write, rows: &RecordBatch, has_header: bool) -> anyhow::Result<()> {
-    // Arrow's CSV writer would keep only the message of an I/O error.
-    let mut text = Vec::new();
-    let builder = csv::WriterBuilder::new().with_header(has_header);
-    builder.with_timestamp_tz_format(TIMES.to_string()).build(&mut text).write(rows)?;
-    Ok(out.write_all(&text).and_then(|()| out.flush())?)
+/// Writes rows in which no text is a spreadsheet formula. Numbers and times keep their signs.
+fn write_csv(out: &mut impl Write, rows: &RecordBatch) -> anyhow::Result<()> {
+    let options = FormatOptions::default().with_timestamp_tz_format(Some(TIMES));
+    let mut columns = Vec::new();
+    for column in rows.columns() {
+        let is_text = !column.data_type().is_numeric() && !column.data_type().is_temporal();
+        columns.push((ArrayFormatter::try_new(column, &options)?, is_text));
+    }
+    for row in 0..rows.num_rows() {
+        let cells = columns.iter().map(|(column, is_text)| {
+            let cell = column.value(row).try_to_string()?;
+            Ok(if *is_text { csv::text(&cell) } else { cell })
+        });
+        write_record(out, cells.collect::<Result<Vec<String>, ArrowError>>()?.into_iter())?;
+    }
+    Ok(out.flush()?)
+}
+
+fn write_record(out: &mut impl Write, cells: impl Iterator<Item = String>) -> io::Result<()> {
+    let line = cells.collect::<Vec<String>>().join(",");
+    // Readers skip an empty line.
+    writeln!(out, "{}", if line.is_empty() { "\"\"" } else { &line })
 }
 
 async fn print_table(mut rows: SendableRecordBatchStream) -> anyhow::Result<()> {
@@ -154,6 +170,17 @@ mod tests {
     use datafusion::arrow::array::{ArrayRef, Int64Array, StringArray};
 
     use super::*;
+
+    #[test]
+    fn csv_escapes_formulas_but_not_negative_numbers() {
+        let texts: ArrayRef = Arc::new(StringArray::from(vec![Some("=1+1"), Some("-a,b"), None]));
+        let numbers: ArrayRef = Arc::new(Int64Array::from(vec![Some(-5), None, Some(7)]));
+        let rows = RecordBatch::try_from_iter([("text", texts), ("n", numbers)]).unwrap();
+        let mut out = Vec::new();
+        write_csv(&mut out, &rows).unwrap();
+        write_csv(&mut out, &rows.slice(2, 1).project(&[0]).unwrap()).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "'=1+1,-5\n\"'-a,b\",\n,7\n\"\"\n");
+    }
 
     #[test]
     fn cells_are_aligned_truncated_and_sanitized() {

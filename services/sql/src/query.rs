@@ -5,14 +5,12 @@ use std::fmt::Write as _;
 use anyhow::{bail, ensure};
 use datafusion::common::ScalarValue;
 
+use crate::sales;
+
 /// The prefix of a predefined query's name.
 const PREFIX: char = '@';
 /// The parameter value that `listings_at` interprets as the current time.
 pub(crate) const NOW: &str = "now";
-
-/// The view with one row per qualified sale, in SQL that DuckDB and Trino accept too.
-pub(crate) const SALES: &str = "listing_sales";
-pub(crate) const SALES_SQL: &str = include_str!("queries/listing_sales.sql");
 
 /// A predefined query.
 struct Predefined {
@@ -167,9 +165,9 @@ impl Query {
         !is_known || self.sql.contains('*') || self.mentions(name)
     }
 
-    /// Returns whether the query names a table, or a view of it.
+    /// Returns whether the query names a table, or a view that takes its rows from it.
     pub(crate) fn reads(&self, table: &str) -> bool {
-        self.mentions(table) || (self.mentions(SALES) && SALES_SQL.contains(table))
+        self.mentions(table) || (self.mentions(sales::NAME) && sales::TABLES.contains(&table))
     }
 
     /// Returns the parameters as DataFusion values.

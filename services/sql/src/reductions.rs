@@ -4,6 +4,7 @@
 //! cuts of its listings. The warehouse's private index knows which ZIPs those listings have left.
 
 use datafusion::arrow::array::AsArray;
+use platbook_server::View;
 use platbook_warehouse::lookup::{Locator, earlier_zips};
 
 use crate::engine::Engine;
@@ -25,7 +26,8 @@ pub(crate) async fn narrow(
         return Ok(query);
     }
     let probe = Query { sql: ACTIVE.to_string(), values: query.values.clone() };
-    let batches = engine.session(&probe).await?.plan(&probe).await?.collect().await?;
+    let batches =
+        engine.session(&probe, View::of_files()).await?.plan(&probe).await?.collect().await?;
     let mut ids = Vec::new();
     for batch in &batches {
         ids.extend(batch.column(0).as_string::<i32>().iter().flatten().map(String::from));

@@ -7,7 +7,8 @@ use anyhow::Context;
 use platbook_parser::parse_time;
 
 use crate::listings_at::Selection;
-use crate::query::{NOW, Query, SALES, SALES_SQL};
+use crate::query::{NOW, Query};
+use crate::sales;
 
 const REPLACEMENTS: [(&str, &str); 3] = [
     ("date_part('year', ", "year("),
@@ -20,8 +21,8 @@ const LISTINGS_AT: &str = "listings_at($2) WHERE";
 /// Returns a predefined query as a Trino statement, with its parameters as string literals.
 pub(crate) fn translate(query: &Query) -> anyhow::Result<String> {
     let mut sql = expand_medians(query.sql.trim());
-    if query.mentions(SALES) {
-        sql = format!("WITH {SALES} AS ({SALES_SQL})\n{sql}");
+    if query.mentions(sales::NAME) {
+        sql = format!("WITH {} AS ({})\n{sql}", sales::NAME, sales::SQL);
     }
     for (from, to) in REPLACEMENTS {
         sql = sql.replace(from, to);

@@ -11,7 +11,8 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use super::statement::is_word;
 use super::system::{self, DATABASE, KEYWORDS};
 use super::types::{self, KNOWN};
-use crate::query::{Query, SALES};
+use crate::query::Query;
+use crate::sales;
 
 /// The schema that takes the place of `information_schema`, which DataFusion keeps for `SHOW`.
 const INFORMATION: &str = "pg_information";
@@ -88,7 +89,8 @@ pub(super) async fn register(context: &SessionContext, query: &Query) -> Result<
     let mut columns = Vec::new();
     for (oid, name) in system::tables() {
         let Ok(table) = context.table_provider(name).await else { continue };
-        tables.push(format!("({oid}, '{name}', '{}')", if name == SALES { 'v' } else { 'r' }));
+        tables
+            .push(format!("({oid}, '{name}', '{}')", if name == sales::NAME { 'v' } else { 'r' }));
         for (at, field) in (1..).zip(table.schema().fields()) {
             let kind = types::of(field.data_type());
             let column = field.name();

@@ -15,6 +15,7 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
+use platbook_server::View;
 use tokio::time::{sleep, timeout};
 
 use super::cursor::{Declaration, Fetch};
@@ -24,7 +25,7 @@ use super::startup::{Credentials, STEP_TIMEOUT, Socket, receive};
 use super::statement::{self, Form, Statement, Transaction};
 use super::{Failure, Server, catalog, code, copy, types};
 use crate::engine::{Session, read_only};
-use crate::history;
+use crate::{history, public};
 
 /// How long a session may be idle. With an unfinished result, the query timeout applies instead.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
@@ -47,6 +48,7 @@ pub(super) struct Connection<'a> {
     server: &'a Server,
     socket: &'a mut Socket,
     credentials: &'a Credentials,
+    view: View,
     prepared: HashMap<Option<String>, Prepared>,
     portals: HashMap<Option<String>, Portal>,
     is_in_transaction: bool,
@@ -75,11 +77,13 @@ impl<'a> Connection<'a> {
         server: &'a Server,
         socket: &'a mut Socket,
         credentials: &'a Credentials,
+        view: View,
     ) -> Connection<'a> {
         Connection {
             server,
             socket,
             credentials,
+            view,
             prepared: HashMap::new(),
             portals: HashMap::new(),
             is_in_transaction: false,
@@ -308,11 +312,11 @@ impl<'a> Connection<'a> {
     }
 
     async fn plan(&mut self, statement: &Statement) -> Result<(Session, Planned), Failure> {
-        self.credentials.check(self.server).await?;
+        self.credentials.check(self.server, self.view).await?;
         let parsed = statement::parse(statement.tokens())?;
         let query = statement.for_session();
         let engine = &self.server.engine;
-        let mut session = engine.session(&query).await?;
+        let mut session = engine.session(&query, self.view).await?;
         catalog::register(&session.context, &query).await?;
         let planned = match statement {
             Statement::Query(_, Form::Predefined(_)) => {
@@ -335,6 +339,9 @@ impl<'a> Connection<'a> {
             Failure(code, message)
         })?;
         read_only().with_allow_statements(false).verify_plan(&planned.plan)?;
+        if self.view == View::Public {
+            public::verify(&planned.plan)?;
+        }
         Ok((session, planned))
     }
 
@@ -375,6 +382,7 @@ impl<'a> Connection<'a> {
         warnings.extend(planned.warnings().iter().cloned());
         let stream = DataFrame::new(planned.state, planned.plan).execute_stream().await?;
         warnings.extend(session.coverage.warning());
+        warnings.extend(session.nulls.warning());
         // A client that does not read must not keep the tables pinned.
         drop(session);
         self.notify(warnings).await?;
@@ -400,7 +408,7 @@ impl<'a> Connection<'a> {
                 sent => Tag::new("SELECT").with_rows(sent),
             },
             Statement::Fetch(fetch) => {
-                self.credentials.check(self.server).await?;
+                self.credentials.check(self.server, self.view).await?;
                 // A cursor that fails has lost rows, and so is not put back.
                 let name = Some(fetch.name.clone());
                 let mut cursor =

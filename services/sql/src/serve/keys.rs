@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode, Uri, header};
 use platbook_http::{Client, Endpoint, Limits};
 use platbook_protocol::loopback::is_loopback;
-use platbook_server::Denial;
+use platbook_server::{Denial, View};
 use platbook_tls::{Identity, IdentityUsage, Source};
 use serde::Deserialize;
 
@@ -21,6 +21,15 @@ pub(super) struct Key {
     pub(super) name: String,
     pub(super) owner: String,
     purpose: String,
+    /// The console of an earlier release does not send this field.
+    #[serde(default)]
+    private: bool,
+}
+
+impl Key {
+    pub(super) fn view(&self) -> View {
+        View::of_key(self.private)
+    }
 }
 
 pub(super) fn is_key(password: &str) -> bool {
@@ -92,12 +101,13 @@ impl Keys {
         Err(Denial::Rejected(reason.to_string()))
     }
 
-    /// Completes when the key is revoked. A session outlasts an outage of the console, during which
-    /// its queries are refused.
-    pub(super) async fn revoked(&self, secret: &str) {
+    /// Completes when the key is revoked, or no longer allows the session's view. A session
+    /// outlasts an outage of the console, during which its queries are refused.
+    pub(super) async fn revoked(&self, secret: &str, view: View) {
         loop {
             tokio::time::sleep(RECHECK_INTERVAL).await;
-            if matches!(self.find(secret).await, Ok(None)) {
+            let allows = |key: Key| view == View::Public || key.view() == view;
+            if self.find(secret).await.is_ok_and(|key| !key.is_some_and(allows)) {
                 return;
             }
         }

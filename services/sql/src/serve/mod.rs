@@ -36,7 +36,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, Lifetime};
 use crate::remedies;
 
 /// The planner recurses once per operator. Only the pages that it uses take memory.
@@ -129,7 +129,7 @@ async fn accept(args: ServeArgs, queries: &Handle, stop: CancellationToken) -> a
     let server = Arc::new(Server {
         admission: Admission::new(listen, security.open(Clock::system())?)?,
         keys,
-        engine: Engine::new(&args.at, args.memory_mib)?,
+        engine: Engine::new(&args.at, args.memory_mib, Lifetime::Server)?,
         sessions: Semaphore::new(args.connections_max as usize),
         cancellations: Arc::new(ConnectionManager::new()),
         timeout: Duration::from_secs(args.seconds),
@@ -139,6 +139,11 @@ async fn accept(args: ServeArgs, queries: &Handle, stop: CancellationToken) -> a
         return Ok(());
     };
     found?;
+    // Reading every row of the history once must not occupy the threads that accept connections.
+    {
+        let _queries = queries.enter();
+        server.engine.present.follow();
+    }
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
     tracing::info!(address = %listener.local_addr()?, "serving the PostgreSQL protocol");

@@ -15,7 +15,7 @@ use pgwire::messages::{
 };
 use pgwire::tokio::server::PgWireMessageServerCodec;
 use platbook_server::access::RevocationId;
-use platbook_server::{Caller, Clock, Denial, Peer, Permission};
+use platbook_server::{Caller, Clock, Denial, Peer, Permission, View};
 use platbook_tls::Stream;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, Join, ReadHalf, Take, WriteHalf};
@@ -28,7 +28,12 @@ use super::keys::{Key, is_key};
 use super::system::VERSION;
 use super::{Failure, Server, code};
 
-const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+/// The size of a message in bytes, and the error about a larger one.
+type Limit = (u64, &'static str);
+const SESSION_LIMIT: Limit = (1 << 20, "a query or its parameters exceed 1 MiB");
+const STARTUP_LIMIT: Limit = (64 << 10, "a startup message or a password exceeds 64 KiB");
+/// Either of these permissions admits a session.
+const PERMISSIONS: [Permission; 2] = [Permission::Browse, Permission::Follow];
 /// The time allowed for each stage of the startup, and for sending an error.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,14 +47,16 @@ fn frame(stream: Tcp, peer: &Peer) -> Socket {
     Framed::new(tokio::io::join(read.take(0), write), PgWireMessageServerCodec::new(client))
 }
 
-/// Reads the next message, within the size limit.
+/// Reads the next message of an admitted client.
 pub(super) async fn receive(socket: &mut Socket) -> Result<In, Failure> {
-    socket.get_mut().reader_mut().set_limit(MESSAGE_BYTES_MAX);
+    receive_within(socket, SESSION_LIMIT).await
+}
+
+async fn receive_within(socket: &mut Socket, (bytes_max, excess): Limit) -> Result<In, Failure> {
+    socket.get_mut().reader_mut().set_limit(bytes_max);
     match socket.next().await {
         Some(Ok(message)) => Ok(message),
-        _ if socket.get_ref().reader().limit() == 0 => {
-            Err(Failure::new(code::LIMIT, "a query or its parameters exceed 1 MiB"))
-        }
+        _ if socket.get_ref().reader().limit() == 0 => Err(Failure::new(code::LIMIT, excess)),
         Some(Err(error)) => Err(Failure::new(code::PROTOCOL, error)),
         None => Err(Failure::new(code::PROTOCOL, "the connection was closed")),
     }
@@ -63,10 +70,20 @@ pub(super) struct Credentials {
 }
 
 /// Who has been admitted.
-pub(super) enum Client {
+enum Client {
     Anonymous,
     Caller(Box<Caller>),
     Key(Key),
+}
+
+impl Client {
+    fn view(&self) -> View {
+        match self {
+            Client::Anonymous => View::of_session(None),
+            Client::Caller(caller) => View::of_session(Some(caller.as_ref())),
+            Client::Key(key) => key.view(),
+        }
+    }
 }
 
 impl Credentials {
@@ -83,12 +100,9 @@ impl Credentials {
         if self.peer.certificate.as_ref().is_some_and(|certificate| certificate.ends < now) {
             return Err(Denial::Rejected("the certificate has expired".to_string()));
         }
-        // The tables have hidden listings of every ZIP, as an export does.
-        match server
-            .admission
-            .admit(&self.peer, self.key, self.token.as_deref(), Permission::Follow)
-            .await?
-        {
+        let token = self.token.as_deref();
+        match server.admission.admit_any(&self.peer, self.key, token, &PERMISSIONS).await? {
+            // Both views have every ZIP.
             Some(caller) if caller.is_limited() => Err(Denial::Forbidden),
             Some(caller) => Ok(Client::Caller(Box::new(caller))),
             None if server.keys.is_enabled() => Err(Denial::Anonymous),
@@ -96,14 +110,21 @@ impl Credentials {
         }
     }
 
-    pub(super) async fn check(&self, server: &Server) -> Result<Client, Failure> {
-        self.admit(server).await.map_err(|denial| self.refuse(denial))
+    /// Fails unless the credentials still allow the view with which the session began. That view
+    /// never changes, so no open result can have more than a later query would.
+    pub(super) async fn check(&self, server: &Server, view: View) -> Result<(), Failure> {
+        let client = self.admit(server).await.map_err(|denial| self.refuse(denial))?;
+        if view == View::Public || client.view() == view {
+            return Ok(());
+        }
+        let reason = "the permission `private` was withdrawn; connect again for the public view";
+        Err(self.refuse(Denial::Rejected(reason.to_string())))
     }
 
     fn refuse(&self, denial: Denial) -> Failure {
         let reason = match &denial {
             Denial::Unencrypted => "this port requires TLS; use sslmode=verify-full",
-            Denial::Forbidden => "queries require the follow permission without a ZIP limit",
+            Denial::Forbidden => "queries require the browse permission without a ZIP limit",
             Denial::Rejected(reason) => reason,
             _ => "use a key or a token as the password, or present a client certificate",
         };
@@ -148,7 +169,10 @@ async fn encrypt(
     let peer = Peer { address, is_encrypted: false, certificate: None };
     let mut socket = frame(Stream::Plain(tcp), &peer);
     let identity = loop {
-        let refusal = match (receive(&mut socket).await?, server.admission.identity()) {
+        let refusal = match (
+            receive_within(&mut socket, STARTUP_LIMIT).await?,
+            server.admission.identity(),
+        ) {
             (In::SslNegotiation(Request::PostgresSsl(_)), Some(identity)) => break identity,
             (In::SslNegotiation(Request::PostgresSsl(_)), None) => {
                 Out::SslResponse(SslResponse::Refuse)
@@ -178,7 +202,7 @@ async fn session(
     mut credentials: Credentials,
 ) -> Result<(), Failure> {
     socket.set_state(State::AwaitingStartup);
-    match timeout(STEP_TIMEOUT, receive(socket)).await?? {
+    match timeout(STEP_TIMEOUT, receive_within(socket, STARTUP_LIMIT)).await?? {
         In::Startup(startup) => auth::protocol_negotiation(socket, &startup).await?,
         In::CancelRequest(request) => {
             server.cancellations.cancel(request.pid, &request.secret_key).await;
@@ -187,18 +211,20 @@ async fn session(
         _ => return Err(Failure::new(code::PROTOCOL, "expected a startup message")),
     }
     socket.set_state(State::AuthenticationInProgress);
-    let client = match credentials.admit(server).await {
+    let admitted = match credentials.admit(server).await {
         Err(Denial::Anonymous) => {
             socket.send(Out::Authentication(Authentication::CleartextPassword)).await?;
             if let In::PasswordMessageFamily(reply) =
-                timeout(STEP_TIMEOUT, receive(socket)).await??
+                timeout(STEP_TIMEOUT, receive_within(socket, STARTUP_LIMIT)).await??
             {
                 credentials.token = Some(reply.into_password()?.password.trim().to_string());
             }
-            credentials.check(server).await?
+            credentials.admit(server).await
         }
-        admitted => admitted.map_err(|denial| credentials.refuse(denial))?,
+        admitted => admitted,
     };
+    let client = admitted.map_err(|denial| credentials.refuse(denial))?;
+    let view = client.view();
     let full = |_| Failure::new(code::CONNECTIONS, "too many sessions; see --connections-max");
     let _permit = server.sessions.try_acquire().map_err(full)?;
     let (pid, key) = (rand::random::<i32>() & i32::MAX, SecretKey::I32(rand::random()));
@@ -210,7 +236,7 @@ async fn session(
     parameters.default_transaction_read_only = true;
     parameters.is_superuser = false;
     auth::finish_authentication(socket, &parameters).await?;
-    let serving = Connection::new(server, socket, &credentials).run(&cancel);
+    let serving = Connection::new(server, socket, &credentials, view).run(&cancel);
     let from = credentials.peer.address;
     let revoked = async {
         match client {
@@ -221,7 +247,7 @@ async fn session(
             }
             Client::Key(Key { name, owner, .. }) => {
                 tracing::info!(target: "audit", %from, subject = %owner, key = name, "SQL session");
-                server.keys.revoked(credentials.token.as_deref().unwrap_or_default()).await;
+                server.keys.revoked(credentials.token.as_deref().unwrap_or_default(), view).await;
             }
         }
     };

@@ -11,7 +11,7 @@ use super::types;
 use super::values::Value;
 use crate::engine::TABLES;
 use crate::gaps;
-use crate::query::SALES;
+use crate::sales;
 
 /// The PostgreSQL release whose protocol drivers should assume.
 pub(super) const VERSION: &str = "15.0";
@@ -34,7 +34,7 @@ const ALWAYS_NULL: &str = "pg_advisory_unlock_all pg_get_expr pg_get_partkeydef 
 
 /// Returns the tables with their object IDs.
 pub(super) fn tables() -> impl Iterator<Item = (i64, &'static str)> {
-    (FIRST_OID..).zip(TABLES.into_iter().chain([gaps::TABLE, SALES, gaps::PROGRESS_TABLE]))
+    (FIRST_OID..).zip(TABLES.into_iter().chain([gaps::TABLE, sales::NAME, gaps::PROGRESS_TABLE]))
 }
 
 pub(super) fn setting(name: &str) -> Option<&'static str> {

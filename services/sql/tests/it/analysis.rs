@@ -47,7 +47,7 @@ fn answers_equal_those_of_duckdb_and_misleading_ones_have_a_warning() {
         (&["SELECT count(*) FROM listings_at($1)", "2026-11-30 12:00"], "0"),
         (&["SELECT count(*) FROM listings_at($1)", "now"], "4"),
         (&["@sale_to_list", "98103"], "2020-01,0.89,2 2020-06,1.05,2"),
-        (&["@resales", "98103"], "2020-06-15,b,98103/1234/,2020-01-15,400000.0,600000.0,0.5"),
+        (&["@resales", "98103"], "2020-06-15,b,a,2020-01-15,400000.0,600000.0,0.5"),
     ] {
         let results: [String; 2] = both(&warehouse.dir, words).into();
         let rows = results.map(|text| text.lines().skip(1).collect::<Vec<_>>().join(" "));

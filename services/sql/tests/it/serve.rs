@@ -21,6 +21,12 @@ fn postgresql_clients_query_the_tables_within_their_permissions_and_limits() {
 }
 
 #[test]
+fn a_session_without_the_grant_sees_only_what_the_pages_show_today() {
+    let dir = tempfile::tempdir().expect("a directory");
+    run("tests/serve/public.py", dir.path());
+}
+
+#[test]
 fn joins_groupings_windows_and_set_operations_have_the_results_of_postgresql() {
     let dir = tempfile::tempdir().expect("a directory");
     run("tests/serve/differential.py", dir.path());

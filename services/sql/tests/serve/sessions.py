@@ -121,12 +121,18 @@ def credentials(address):
     for text, more in [
         ("no password", ""),
         ("JWT", " password=guess"),
-        ("follow permission", token("reader", "read")),
+        ("browse permission", token("loader", "ingest")),
         ("ZIP limit", token("local", "follow")),
     ]:
         fails(text, psycopg.connect, address + more)
-    for more in token("analyst", "follow"), " sslcert=client/tls.crt sslkey=client/tls.key":
+    for more, parcels in [
+        (token("analyst", "browse"), "0"),
+        (token("analyst", "follow"), "0"),
+        (token("analyst", "private"), "4"),
+        (" sslcert=client/tls.crt sslkey=client/tls.key", "0"),
+    ]:
         assert psql(address + more, "SELECT count(*) FROM listing_sales") == "4"
+        assert psql(address + more, "SELECT count(parcel_number) FROM listings_at()") == parcels
         with psycopg.connect(address + more) as db:
             assert db.pgconn.ssl_in_use and db.execute("SELECT 1").fetchone() == (1,)
 
