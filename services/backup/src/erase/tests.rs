@@ -1,5 +1,6 @@
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
+use platbook_chaos_tests::beside::package_path;
 use platbook_storage::Erasure;
 
 use super::*;
@@ -117,7 +118,7 @@ async fn the_files_of_every_format_change_only_in_the_erased_rows() {
     for format in ["format-1", "format-2"] {
         let storage = Arc::new(InMemory::new());
         let root = Archive::new(storage.clone());
-        let stored = format!("{}/tests/stored/{format}/00000001", env!("CARGO_MANIFEST_DIR"));
+        let stored = package_path(&format!("tests/stored/{format}/00000001"));
         let mut files = Vec::new();
         for file in std::fs::read_dir(stored).unwrap().map(Result::unwrap) {
             let name: Name = format!("00000001/{}", file.file_name().display()).parse().unwrap();

@@ -18,6 +18,7 @@
 
 mod detour;
 mod fact;
+pub(crate) mod forgotten;
 mod join;
 mod ledger;
 mod misdated;

@@ -9,8 +9,8 @@ use platbook_protocol::late::{LateReport, Received, Rule};
 use platbook_storage::Forgotten;
 
 use super::fact::Fact;
+use super::forgotten::was_modified_by;
 use crate::changes::digest;
-use crate::forget::was_modified_by;
 use crate::listing::Interpreter;
 use crate::origin::effective_at;
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use platbook_client::TimeMs;
 use platbook_client::admin::QuarantinePut;
+use platbook_client::{Client, TimeMs};
 use platbook_conformance::replace_dir;
 use serde_json::json;
 
@@ -20,6 +20,21 @@ fn has(dir: &Path, text: &str) -> bool {
     })
 }
 
+/// Gives listing 0 a secret, and quarantines a message about it and one about listing 2.
+async fn plant_secrets(store: &Client) {
+    let home = json!({"PostalCode": "98103", "PrivateRemarks": "SECRET"});
+    store.put(id(0), home.to_string()).await.unwrap();
+    let message = |number| QuarantinePut {
+        message_id: format!("m{number}"),
+        code: "bad_json".into(),
+        detail: String::new(),
+        body: format!(r#"{{"ListingKey":"{}","Remarks":"MESSAGE{number}"#, id(number)).into(),
+        attributes: Vec::new(),
+        sent: TimeMs(1),
+    };
+    store.admin().quarantine_put(&[message(0), message(2)]).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_to_an_earlier_time_omits_forgotten_listings() {
     let dir = tempfile::tempdir().unwrap();
@@ -32,17 +47,7 @@ async fn a_restore_to_an_earlier_time_omits_forgotten_listings() {
     for number in 0..3 {
         put(&store, number, 1).await;
     }
-    let home = json!({"PostalCode": "98103", "PrivateRemarks": "SECRET"});
-    store.put(id(0), home.to_string()).await.unwrap();
-    let message = |number| QuarantinePut {
-        message_id: format!("m{number}"),
-        code: "bad_json".into(),
-        detail: String::new(),
-        body: format!(r#"{{"ListingKey":"{}","Remarks":"MESSAGE{number}"#, id(number)).into(),
-        attributes: Vec::new(),
-        sent: TimeMs(1),
-    };
-    store.admin().quarantine_put(&[message(0), message(2)]).await.unwrap();
+    plant_secrets(&store).await;
     backup.catch_up();
     warehouse.catch_up();
     let before = time(quiet_moment().await);
