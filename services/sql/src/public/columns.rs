@@ -10,8 +10,7 @@ const KEYS: &str = "zip id month revision reason changed_at effective_at valid_f
     version_from";
 const OF_CHANGES: &str = "op moved_to shard seq model listed_at";
 /// The values that are derived from a listing's fields, as its page derives them.
-const DERIVED: &str = "bathrooms_total lot_size_acres market lease_frequency listed_on status_on \
-    sale_defect";
+const DERIVED: &str = "bathrooms_total market lease_frequency listed_on status_on sale_defect";
 const OF_EVENTS: &str = "day ordinal event market standard_status price price_before \
     lease_frequency comparable_price area days_listed";
 const STATISTICS: &str = "zip month day market active pending new closed price_cuts price_rises \
@@ -112,9 +111,9 @@ mod tests {
 
     #[test]
     fn every_table_is_classified_and_only_the_documented_columns_are_private() {
-        let of_listings = "mls_status previous_list_price purchase_contract_date list_agent_key \
-            list_office_key photos_count status_change_timestamp modification_timestamp \
-            price_change_timestamp parcel_number";
+        let of_listings = "mls_status previous_list_price purchase_contract_date lot_size_acres \
+            list_agent_key list_office_key photos_count status_change_timestamp \
+            modification_timestamp price_change_timestamp parcel_number";
         for table in TABLES {
             let rows = Rows::of(table).expect(table);
             let mut names: Vec<&str> = columns(table).iter().map(|column| column.name).collect();
