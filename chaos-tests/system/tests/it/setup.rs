@@ -121,6 +121,35 @@ fn an_adopted_server_keeps_its_ca_and_the_files_that_its_settings_name() {
 }
 
 #[test]
+fn an_adopted_server_opens_its_tables_and_its_backup_location_to_the_other_services() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let site = "[hosts]\na = { node = 1, run = ['router', 'warehouse'] }\n";
+    fs::write(dir.join("site.toml"), site).unwrap();
+    let script = r#"umask 077
+        "$0" setup site.toml --out first
+        mkdir -p host/s/run host/s/node host/s/warehouse/t host/b/generation-1
+        mv first/ca host/s
+        touch host/s/node/identity host/s/warehouse/t/file
+        printf '%s\n' "dir = '/s'" "generation = '/b/generation-1'" "tables = {}" \
+            "services = ['node', 'router', 'warehouse']" >host/s/run/handover.toml
+        "$0" setup site.toml --out site --adopt host/s
+        DESTDIR=$PWD/host sh site/hosts/a/install.sh"#;
+    let mut shell = Command::new("sh");
+    let output = shell.args(["-ec", script, crate::platbook_path()]).current_dir(dir).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    for (path, mode) in [
+        ("var/lib/platbook/warehouse/t", 0o750),
+        ("var/lib/platbook/warehouse/t/file", 0o640),
+        ("var/lib/platbook/node/identity", 0o600),
+        ("b", 0o710),
+    ] {
+        assert_eq!(dir.join("host").join(path).metadata().unwrap().mode() & 0o777, mode, "{path}");
+    }
+}
+
+#[test]
 fn units_wait_for_their_mounts_and_only_readers_can_enter_the_tables() {
     let dir = tempfile::tempdir().unwrap();
     let more = "b = { run = ['warehouse', 'sql', 'ingest'] }\n[warehouse]\nto = '/mnt/t'\n\

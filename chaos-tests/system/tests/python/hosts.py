@@ -196,12 +196,14 @@ def eventually(check: Callable[[], object]) -> None:
         time.sleep(0.5)
 
 
-def expect(status: int, address: str, request: str, tls: str = "", token: str = "", body: object = None) -> str:
-    """Sends a request with the certificate in the directory `tls`, or the token in the file `token`."""
+def expect(status: int, address: str, request: str, tls: str = "", token: str = "", body: object = None,
+           browser: dict[str, str] | None = None) -> str:
+    """Sends a request with the certificate in the directory `tls`, the token in the file `token`, or the
+    headers in `browser`, which also receives the response's cookie."""
     context = ssl.create_default_context(cafile=DIR / "site/ca/ca.crt")
     if tls:
         context.load_cert_chain(DIR / tls / "tls.crt", DIR / tls / "tls.key")
-    headers = {"Content-Type": "application/json"}
+    headers = {"Content-Type": "application/json", **(browser or {})}
     if token:
         headers["Authorization"] = f"Bearer {(DIR / token).read_text().strip()}"
     connection = http.client.HTTPSConnection(address, context=context, timeout=30)
@@ -209,6 +211,8 @@ def expect(status: int, address: str, request: str, tls: str = "", token: str = 
     connection.request(method, path, None if body is None else json.dumps(body), headers)
     response = connection.getresponse()
     text = response.read().decode()
+    if browser is not None and (cookie := response.getheader("Set-Cookie")):
+        browser["Cookie"] = cookie.split(";")[0]
     connection.close()
     assert response.status == status, f"{request} at {address} as {tls or token}: {response.status} {text}"
     return text

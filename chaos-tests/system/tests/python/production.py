@@ -26,6 +26,7 @@ from hosts import (BINARY, DIR, NET, QUEUE, TIMEOUT_S, edit, eventually, expect,
 FIRST_BINARY = Path(sys.argv[3]) if len(sys.argv) > 3 else BINARY
 ROUTER, ALERTS, CONSOLE = f"{NET}1:8080", f"{NET}2:8082", f"{NET}3:8083"
 LISTING = {"ListingKey": "A1", "PostalCode": "98103", "ListPrice": 750000, "StandardStatus": "Active"}
+MEMBER: dict[str, str] = {}
 
 
 def prepare(brokers: str) -> None:
@@ -96,14 +97,14 @@ def redeem_link() -> None:
     assert mails, "no sign-in email"
     message = email.message_from_bytes(mails[0].read_bytes(), policy=email.policy.default)
     text = "".join(part.get_content() for part in message.walk() if part.get_content_type() == "text/plain")
-    expect(200, CONSOLE, "POST /auth/session", body={"token": re.findall(r"sign-in#(\S+)", text)[0]})
+    expect(200, CONSOLE, "POST /auth/session", body={"token": re.findall(r"sign-in#(\S+)", text)[0]}, browser=MEMBER)
 
 
 def check_permissions() -> None:
-    assert "A1" in expect(200, CONSOLE, "GET /api/search?zip=98103", life.ADMIN)
-    expect(200, CONSOLE, "GET /api/opportunities", life.ADMIN)
     expect(202, CONSOLE, "POST /auth/link", body={"email": "user@example.com"})
     eventually(redeem_link)
+    assert "A1" in expect(200, CONSOLE, "GET /api/search?zip=98103", browser=MEMBER)
+    expect(200, CONSOLE, "GET /api/opportunities", browser=MEMBER)
     assert '"/v1/sign-ins"' in systemd.log(f"{NET}2", "alerts"), "sign-ins are audited"
     shell("platbook comps verify; platbook kafka verify; platbook alerts backup --to alerts.ndjson")
     for log in DIR.glob("*.log"):
@@ -139,7 +140,7 @@ def check_revocation() -> None:
         expect(200, f"{NET}3:8081", "GET /metrics", "site/prometheus")
         assert "certificates renewed" in log
         shell(f"echo '{json.dumps(LISTING | {'ListingKey': 'A2'})}' >2.json; platbook put 2.json")
-        assert "A2" in expect(200, CONSOLE, "GET /api/search?zip=98103", life.ADMIN)
+        assert "A2" in expect(200, CONSOLE, "GET /api/search?zip=98103", browser=MEMBER)
 
     eventually(has_recovered)
     eventually(partial(shell, "platbook doctor"))

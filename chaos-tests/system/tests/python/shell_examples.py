@@ -36,6 +36,7 @@ SAMPLES = {
     "$RECOVERED": "1=127.0.0.1:1",
     "$part/4": "0/4",
     "127.0.0.1:$port": "127.0.0.1:1",
+    "platbook.toml": "/dev/null",
 }
 DEFAULT_PORTS = {"ROUTER": 8080, "SEARCH": 8081, "COMPS": 8088}
 
