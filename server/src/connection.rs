@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::header::DATE;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Body;
-use http_body_util::Either;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -24,8 +24,8 @@ use tower::Service;
 use tracing::debug;
 
 use crate::access::audit::AuditRecord;
-use crate::access::gate::Gate;
-use crate::access::guarded_body::guarded;
+use crate::access::gate::{Gate, Needs};
+use crate::access::guarded_body::{GuardedBody, guarded};
 use crate::access::revocation::RevocationId;
 use crate::clock::Clock;
 use crate::limits::Limits;
@@ -101,12 +101,7 @@ impl Connection {
                     audit.on_admitted(admitted.as_ref().map_err(|refusal| refusal.reason));
                 }
                 let mut response = match admitted {
-                    Ok(request) => {
-                        let (request, deadline) = RequestBody::of(request);
-                        let response = guarded(service, request, gate.needs).await;
-                        let refusal = deadline.refusal(response.status());
-                        refusal.map_or(response.map(Either::Right), |late| late.map(Either::Left))
-                    }
+                    Ok(request) => respond(service, request, gate.needs).await,
                     Err(refusal) => refusal.into_response().map(Either::Left),
                 };
                 renewal.on_response(version, response.headers_mut());
@@ -145,6 +140,21 @@ impl Connection {
             Err(error) => debug!(%from, %error, "connection ended"),
         }
     }
+}
+
+/// Passes an admitted request to the service, and reports a body that came too slowly.
+async fn respond<S, B>(
+    service: S,
+    request: Request<Incoming>,
+    needs: Needs,
+) -> Response<Either<Full<Bytes>, GuardedBody<B>>>
+where
+    S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
+{
+    let (request, deadline) = RequestBody::of(request);
+    let response = guarded(service, request, needs).await;
+    let refusal = deadline.refusal(response.status());
+    refusal.map_or(response.map(Either::Right), |late| late.map(Either::Left))
 }
 
 /// Dates a response. The date that hyper adds never falls, even after the clock is corrected.

@@ -1,7 +1,7 @@
 //! Restrictions on callers that are limited to certain ZIPs, or to the public view.
 //!
-//! The former may read a ZIP, one or several listings by ID, and the change stream. All other routes
-//! are denied: an export spans all ZIPs, for example, and a delete specifies none.
+//! The former may read a ZIP, one or several listings by ID, and the change stream. All other
+//! routes are denied: an export spans all ZIPs, for example, and a delete specifies none.
 
 use axum::extract::{MatchedPath, Request};
 use axum::middleware::Next;

@@ -257,7 +257,7 @@ impl Checker {
         }
         let account = database.account(alert.user.clone()).await;
         let account = account.map_err(|error| self.database_failed(error))?;
-        Ok(roster.may_receive(&alert.to, account.as_ref()))
+        Ok(roster.may_receive(&alert.to, account.as_ref().map(|account| account.email.as_deref())))
     }
 
     async fn select(

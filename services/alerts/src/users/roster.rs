@@ -10,8 +10,6 @@ use platbook_runtime::membership::{Admission, Member, Role, normalize};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::database::accounts::Account;
-
 /// No request can name this user.
 pub(crate) const HOLDER: &str = "platbook:members";
 pub(crate) const ID: &str = "roster";
@@ -51,17 +49,18 @@ impl Roster {
         self.admission.is_some()
     }
 
-    /// Returns whether listings may be emailed to the address `to` for the owner of `account`.
+    /// Returns whether listings may be emailed to the address `to` for a user. `account` is the
+    /// address of the user's account, which may have none.
     ///
     /// A user without an account has never signed in. A back end has saved that user's searches and
     /// answers for them, so they stop only if the address was removed.
-    pub(crate) fn may_receive(&self, to: &str, account: Option<&Account>) -> bool {
+    pub(crate) fn may_receive(&self, to: &str, account: Option<Option<&str>>) -> bool {
         let Some(admission) = &self.admission else { return true };
         let is_member = |address: &str| {
             admission.role(&self.members, &self.removed, &normalize(address)).is_some()
         };
         let is_removed = self.removed.contains(&normalize(to)) && !is_member(to);
-        !is_removed && account.is_none_or(|it| it.email.as_deref().is_some_and(is_member))
+        !is_removed && account.is_none_or(|email| email.is_some_and(is_member))
     }
 
     pub(crate) fn remaining(&self) -> Remaining {
@@ -146,14 +145,8 @@ mod tests {
             ("client@x", None, true),
             ("Gone@firm", None, false),
         ] {
-            let account = account.map(|email| Account {
-                user: "user".into(),
-                email: email.map(String::from),
-                generation: String::new(),
-                created: 0,
-            });
-            assert_eq!(private.may_receive(to, account.as_ref()), expected, "{to} {account:?}");
-            assert!(public.may_receive(to, account.as_ref()));
+            assert_eq!(private.may_receive(to, account), expected, "{to} {account:?}");
+            assert!(public.may_receive(to, account));
         }
     }
 
