@@ -28,6 +28,7 @@ pub fn main() -> ! {
 
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     logging::start(&invocation.cli.logging)?;
+    platbook_listing::configure(|name| invocation.file.table(name))?;
     interruptible(restore::run(invocation.cli.restore), true)
 }
 

@@ -10,6 +10,7 @@ use platbook_protocol::backup::{
 use platbook_protocol::{Revision, Slot, TimeMs, codec};
 use serde_json::value::RawValue;
 
+use super::choices::Withheld;
 use super::misdated::{self, FileIndex, Misdated};
 use super::sort::Sorter;
 use crate::lines::Record;
@@ -19,12 +20,16 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// of a queue.
 const AGE_MAX_MS: u64 = 15 * DAY_MS;
 
+const CORRUPT: &str = "the scratch file is corrupt";
+
 /// The first byte of a sorted value.
 const ROW: u8 = 0;
 const REGISTER: u8 = 1;
 const MESSAGE: u8 = 2;
 /// Wraps a value whose time is later than the restored one, but may turn out to be wrong.
 const LATE: u8 = 3;
+/// What a version withholds, even if it is later than the restored time.
+const CHOICE: u8 = 4;
 
 /// The source of the restored ordering state.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +70,21 @@ impl Merger {
     pub(super) fn new(sorter: Sorter, at: TimeMs) -> Merger {
         let misdated = Misdated::new(at);
         Merger { sorter, at, scans: vec![0; 1 << 16], records: 0, misdated, now: None }
+    }
+
+    /// Returns the restored time, unless every change is restored.
+    pub(super) fn at(&self) -> Option<TimeMs> {
+        Some(self.at).filter(|at| at.0 != u64::MAX)
+    }
+
+    /// Notes what a version withholds.
+    pub(super) fn push_choice(
+        &mut self,
+        id: &str,
+        revision: Revision,
+        withheld: Withheld,
+    ) -> anyhow::Result<()> {
+        self.push_encoded(id.as_bytes(), &codec::encode(&(CHOICE, revision, withheld as u8)))
     }
 
     /// Adds the next record. A scan replaces earlier records only if it is known to be complete.
@@ -111,11 +131,13 @@ impl Merger {
         self,
         mut each: impl FnMut(&str, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        self.visit(|Latest { id, row, body, register, message }, _| {
+        self.visit(|Latest { id, row, body, register, message, choice }, _| {
             let values = [
                 row.map(|(revision, at)| codec::encode(&(ROW, revision, at, body))),
                 register.map(|state| codec::encode(&(REGISTER, 0_u32, Some(state)))),
                 message.map(|message| codec::encode(&(MESSAGE, 0_u32, Some(message)))),
+                choice
+                    .map(|(revision, withheld)| codec::encode(&(CHOICE, revision, withheld as u8))),
             ];
             values.iter().flatten().try_for_each(|value| each(&id, value))
         })
@@ -127,14 +149,21 @@ impl Merger {
         source: OrderingSource,
         mut each: impl FnMut(Merged) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let (now, mut lowered) = (self.now, 0_u64);
-        self.visit(|latest, percent| {
+        let (now, mut lowered, mut restricted) = (self.now, 0_u64, 0_u64);
+        self.visit(|mut latest, percent| {
+            restricted += u64::from(latest.apply_choice());
             let mut merged = latest.into_merged(source, percent)?;
             if let Some((listing, now)) = merged.listing.as_mut().zip(now) {
                 lowered += u64::from(misdated::lower(listing, now));
             }
             each(merged)
         })?;
+        if restricted > 0 {
+            tracing::info!(
+                listings = restricted,
+                "keeping the opt-outs and withheld addresses from after the restored time"
+            );
+        }
         if lowered > 0 {
             tracing::warn!(
                 listings = lowered,
@@ -173,6 +202,8 @@ struct Latest {
     body: Option<String>,
     register: Option<SavedRegister>,
     message: Option<SavedMessage>,
+    /// The newest version that states a choice.
+    choice: Option<(Revision, Withheld)>,
 }
 
 impl Latest {
@@ -195,13 +226,28 @@ impl Latest {
                 let (_, scan, message): (u8, u32, Option<SavedMessage>) = codec::decode(value)?;
                 self.message = message.filter(|_| scan == last_scan);
             }
-            _ => bail!("the scratch file is corrupt"),
+            Some(CHOICE) => {
+                let (_, revision, index): (u8, Revision, u8) = codec::decode(value)?;
+                let withheld = Withheld::ALL.get(usize::from(index)).context(CORRUPT)?;
+                self.choice = self.choice.max(Some((revision, *withheld)));
+            }
+            _ => bail!(CORRUPT),
         }
         Ok(())
     }
 
+    /// Restricts the body as a later version does. Returns whether that has changed it.
+    fn apply_choice(&mut self) -> bool {
+        match (self.choice, self.row, &mut self.body) {
+            (Some((later, withheld)), Some((own, _)), Some(body)) if later > own => {
+                withheld.apply(body)
+            }
+            _ => false,
+        }
+    }
+
     fn into_merged(self, source: OrderingSource, percent: u64) -> anyhow::Result<Merged> {
-        let Latest { id, row, mut body, register, message } = self;
+        let Latest { id, row, mut body, register, message, .. } = self;
         let (revision, at) = row.unwrap_or_default();
         let mut replay = Replay::default();
         let mut sent = TimeMs(0);

@@ -6,7 +6,9 @@
 //!
 //! The cluster records which files and time are being restored (`source`) before the first write. A
 //! later run continues only that restore (`plan`). Several processes can share the work (`parts`).
+//! A restore to an earlier time keeps later opt-outs (`choices`) and erasures (`omissions`).
 
+mod choices;
 mod exchange;
 mod load;
 mod merge;
@@ -232,6 +234,9 @@ async fn read(
             done += 1;
             progress.report(100 * done / total as u64);
         }
+    }
+    if let Some(at) = merger.at() {
+        merger = choices::read(root, selection, at, merger).await?;
     }
     Ok(Contents { merger, has_ordering, bytes })
 }

@@ -12,6 +12,7 @@ use crate::store;
 use crate::store::{client, cluster, id, program, put, quiet_moment, succeeded};
 use futures_util::future::join_all;
 use platbook_client::Client;
+use platbook_listing::{HiddenReason, Visibility};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -78,6 +79,51 @@ async fn point_in_time_restore_works_for_any_cluster_size() {
             let loaded = report(&backup.restore(&restored, &["--at", &time(*moment)]));
             assert_eq!(loaded["listings"], expected.len(), "{loaded}");
             assert_eq!(listings(&store::client(&restored)).await, *expected, "{nodes} nodes");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_to_an_earlier_time_keeps_later_opt_outs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = empty_cluster(&dir.path().join("store"), 1, &[]).await;
+    let (client, backup) =
+        (client(&cluster), Backup::of(&cluster, &dir.path().join("backup"), &[]));
+    let put = async |id: &str, price: u64, flag: &str| {
+        let listing = json!({"PostalCode": "98103", "ListPrice": price, flag: false});
+        client.put(id, listing.to_string()).await.expect("is written");
+    };
+    let (listing, address) = ("InternetEntireListingDisplayYN", "InternetAddressDisplayYN");
+    for id in ["out", "address", "back", "deleted"] {
+        put(id, 1, "PoolPrivateYN").await;
+    }
+    backup.catch_up();
+    let moment = quiet_moment().await;
+    for (id, flag) in
+        [("out", "IDXOptInYN"), ("address", address), ("back", listing), ("deleted", listing)]
+    {
+        put(id, 2, flag).await;
+    }
+    backup.catch_up();
+    put("back", 3, "PoolPrivateYN").await;
+    client.delete("deleted").await.expect("is deleted");
+    backup.catch_up();
+
+    let exchange = dir.path().join("exchange");
+    let in_parts = ["--part", "0/1", "--exchange", exchange.to_str().expect("UTF-8")];
+    for flags in [&[][..], &in_parts] {
+        let restored = empty_cluster(&dir.path().join(flags.len().to_string()), 1, &[]).await;
+        report(&backup.restore(&restored, &[&["--at", &time(moment)], flags].concat()));
+        let hidden = Visibility::Hidden(HiddenReason::OptOut);
+        for (id, expected) in [
+            ("out", hidden),
+            ("address", Visibility::AddressWithheld),
+            ("back", Visibility::Public),
+            ("deleted", hidden),
+        ] {
+            let found = store::client(&restored).get(id).await.expect("is read").expect(id);
+            let found = platbook_listing::read(found.body());
+            assert_eq!((found.visibility(), found.list_price()), (expected, Some(1)), "{id}");
         }
     }
 }
