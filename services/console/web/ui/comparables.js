@@ -123,12 +123,10 @@ export function comparables(valuation, exclude, photos) {
     ];
   });
   const columns = ["Comparable", "Price", "Adjustments", "Adjusted", "Weight", "Action"];
+  const ids = sales.map((sale) => sale.id);
+  const grid = html`<div class="grid ${exclude ? "editable" : ""}">${table(columns, rows, ids)}</div>`;
   return html`<p class="note"><b>Valued as:</b> ${describe(facts)}</p>
-    <div class="grid ${exclude ? "editable" : ""}">${table(
-      columns,
-      rows,
-      sales.map((sale) => sale.id),
-    )}</div>
+    ${sales.length ? grid : html`<p>No comparable is listed, because that could reveal a withheld address.</p>`}
     <p class="note">Each price is adjusted for its differences from this home. An adjustment holds
       everything else constant: another bedroom in the same living area means smaller rooms, and can
       lower the price. The comparables' result, <span class="result">${money(valuation.estimate)}</span>, is the weighted geometric mean of the adjusted prices, corrected by
