@@ -52,6 +52,10 @@ pub(crate) struct Directories(Vec<(PathBuf, Readers)>);
 impl Directories {
     /// Finds them in the flags of the command that `program` is about to run.
     pub(crate) fn of(program: &str, mut matches: &ArgMatches) -> Directories {
+        // These commands inspect a stopped node's directory, and promise to leave it unchanged.
+        if let ("", Some("debug" | "cluster")) = (program, matches.subcommand_name()) {
+            return Directories(Vec::new());
+        }
         while let Some((_, inner)) = matches.subcommand() {
             matches = inner;
         }
