@@ -225,12 +225,7 @@ async fn open_postgres(args: &ServeArgs, url: &SecretUrl) -> anyhow::Result<Data
 }
 
 /// Checks the limits that clap would report by quoting the whole value.
-fn check_flags(args: &ServeArgs) -> anyhow::Result<()> {
-    ensure!(
-        args.database.is_none() || args.smtp.is_some(),
-        "--database requires --smtp; otherwise this replica would take a share of the emails and \
-         write them to its local mailbox"
-    );
+fn check_lengths(args: &ServeArgs) -> anyhow::Result<()> {
     ensure!(
         args.bounce_secret.is_none_or(|(_, bytes)| bytes >= BOUNCE_SECRET_BYTES_MIN),
         "--bounce-secret must have at least {BOUNCE_SECRET_BYTES_MIN} characters"
@@ -242,14 +237,22 @@ fn check_flags(args: &ServeArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn open_database(args: &ServeArgs) -> anyhow::Result<Database> {
+    let Some(url) = &args.database else { return open_file(&args.data, &args.backups).await };
+    let database = open_postgres(args, url).await?;
+    ensure!(
+        args.smtp.is_some(),
+        "--database requires --smtp; otherwise this replica would take a share of the emails and \
+         write them to its local mailbox"
+    );
+    Ok(database)
+}
+
 /// Opens the database and creates the clients for the store, the relay and the comps service.
 async fn open(args: ServeArgs, listener: &Listener) -> anyhow::Result<App> {
     let listen_url = &listener.url;
-    check_flags(&args)?;
-    let database = match &args.database {
-        Some(url) => open_postgres(&args, url).await?,
-        None => open_file(&args.data, &args.backups).await?,
-    };
+    check_lengths(&args)?;
+    let database = open_database(&args).await?;
     let comps = args.comps.map(|url| Remote::new(&url, &args.client));
     let comps = comps.transpose().context("invalid --comps")?;
     if args.smtp.is_some() && args.public_url.is_none() {

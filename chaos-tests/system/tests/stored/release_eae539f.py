@@ -277,6 +277,9 @@ def check_without_store(site: Installation, expected: Any) -> None:
         lambda: includes(call("search", "GET", "/v1/search/status").get("current") or {}, index),
     )
     for table, rows in expected["tables"].items():
+        if table == "listing_sales":
+            # The releases spelled out a home's address. It is now the smallest ID among its sales.
+            rows = [row | {"home": min(other["id"] for other in rows if other["home"] == row["home"])} for row in rows]
         assert rows and includes(site.sql(f"SELECT * FROM {table}"), rows), table
 
 

@@ -277,7 +277,7 @@ async fn a_forwarded_request_keeps_the_zip_limit_of_its_caller() {
     store.write(&[everywhere(&sales[..150], 6), homes.clone()].concat()).await;
     let certs = |words: &str| run_program("platbook", dir, &format!("certs {words}")).unwrap();
     certs("init ca");
-    certs("issue client comps --ca ca --out tls");
+    certs("issue client comps --ca ca --out tls --allow read,follow");
     std::fs::write(dir.join("token"), certs("token partner --ca ca --allow read")).unwrap();
     std::fs::write(dir.join("access"), r#"issuers.platbook.subjects.partner.zips = ["1"]"#)
         .unwrap();
