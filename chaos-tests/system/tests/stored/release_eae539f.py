@@ -368,6 +368,11 @@ def check_saved(server: str, released: Any, links: list[str]) -> None:
         assert "u1@example.com" in request(server, "GET", link).text, f"{server} {link}"
 
 
+def without_comparables(mail: Any) -> Any:
+    """The log does not say which listings they are, so it cannot know that they are still public."""
+    return mail | {"text": re.sub(r"  Comparable sales:\n(  - .*\n)+", "", mail["text"])} if "text" in mail else mail
+
+
 def check_alerts(site: Installation, expected: Any, links: dict[str, list[str]]) -> None:
     site.run("alerts", "restore", "--from", "alerts.ndjson", "--data", "restored-alerts")
     site.start("restored-alerts", "alerts --data restored-alerts")
@@ -381,7 +386,7 @@ def check_alerts(site: Installation, expected: Any, links: dict[str, list[str]])
         assert account["email"] == "u5@example.com", account
         wait(f"{server} sends the queued email", lambda: has_email(server, "instant", "S27"))
         wait(f"{server} emails the missed price cut", lambda: has_email(server, "instant", "S15"))
-        assert includes(emails(server), released["emails"] + [{"search": "instant"}] * 2), server
+        assert includes(emails(server), [*map(without_comparables, released["emails"])] + [{"search": "instant"}] * 2), server
     site.start_public_console()
     session = {"Cookie": expected["cookie"]}
     response = request("public-console", "GET", "/api/account/searches", headers=session)
