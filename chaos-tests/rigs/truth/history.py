@@ -152,11 +152,12 @@ class Tables:
         found = sorted(self.select(["ordinal", "id", "event", "price"], f"listing_events WHERE event IN {kinds}"))
         self.report.compare("order of events", numbered(expected), numbered(row[1:] for row in found))
 
-    def check_statistics(self, end: int) -> None:
-        """Checks the sales, and the days before `end`."""
+    def check_statistics(self, end: int, hidden: Container[object] = (), unsettled: Container[object] = ()) -> None:
+        """Checks the days before `end`, and the sales. Those of `hidden` IDs must be absent, and those of `unsettled` ones may be."""
         sales = [(one.id, one.zip, one.day, one.price) for one in oracle.events(self.changes) if one.event == "closed"]
         found = self.select(with_text_days(["id", "zip", "day", "close_price"]), "listing_sales")
-        self.report.compare("listing_sales", sales, found)
+        shown = [row for row in sales if row[0] not in hidden and (row[0] not in unsettled or row in found)]
+        self.report.compare("listing_sales", shown, found)
         days = list(oracle.days(self.changes, end))
         for table in ("zip_days", "market_days"):
             found = self.select(with_text_days(oracle.DayRow._fields), f"{table} WHERE day < DATE '{day_of(end)}'")

@@ -2,6 +2,8 @@
 
 import json
 import shutil
+from collections.abc import Container
+from dataclasses import replace
 from random import Random
 
 from . import feed, history, oracle
@@ -36,7 +38,9 @@ class Recovery:
         before = now()
         self.site.run("restore", "--from", "backup", "--at", timestamp(moment), *self.store)
         self.follow()
-        self.check_past(before)
+        listings = self.with_later_opt_outs(listings)
+        hidden = {one.id for one in listings if not one.is_public}
+        self.check_past(before, hidden=hidden)
         history.check_function(self.report, self.select, "listings_at", {now(): listings})
 
         self.report.stage += ", replayed" if self.is_replayed else ", reconciled"
@@ -46,10 +50,22 @@ class Recovery:
         else:
             self.reconcile()
         self.follow()
-        self.check_past(before)
+        # A delete may overtake the versions that would make its listing public again.
+        self.check_past(before, unsettled=hidden - {one.id for one in oracle.listings(self.market.changes)})
         self.tables.check_moments([restored, now()])
         self.miss_changes()
         self.site.kill(*(server for server in self.site.servers if server.startswith(PREFIX)))
+
+    def with_later_opt_outs(self, listings: list[Listing]) -> list[Listing]:
+        """Hides the listings whose newest version in the backup is hidden."""
+        changes = self.market.changes
+        is_public = {one.id: one.is_public for one in oracle.listings(changes)}
+        # Which version of a deleted listing the store took last depends on the order of delivery.
+        found = dict(self.select(["id", "visibility"], f"listings_at('{timestamp(now())}')"))
+        for change in changes:
+            if change.listing and not change.listing.is_public:
+                is_public.setdefault(change.id, found.get(change.id) == "public")
+        return [replace(one, is_public=one.is_public and is_public.get(one.id, True)) for one in listings]
 
     def follow(self) -> None:
         self.site.run("warehouse", *TABLES, "--until-now", *self.store)
@@ -62,10 +78,10 @@ class Recovery:
         self.site.run("reconcile", "copy.ndjson", "--apply", "--complete", "--all-sources", "--max-deletes", "100%",
                       *self.store)
 
-    def check_past(self, end: int) -> None:
+    def check_past(self, end: int, hidden: Container[object] = (), unsettled: Container[object] = ()) -> None:
         """Checks all events, and the versions and statistics before `end`."""
         self.tables.check_events()
-        self.tables.check_statistics(self.market.end)
+        self.tables.check_statistics(self.market.end, hidden, unsettled)
         self.tables.check_moments([self.market.start + 21 * DAY, self.market.end - 1, end])
         expected = [(*history.facts(one.listing), timestamp(one.start)) for one in oracle.intervals(self.market.changes)]
         source = f"listing_history WHERE valid_from = version_from AND valid_from < '{timestamp(end)}'"

@@ -289,10 +289,13 @@ export function analystTests() {
       house("shallow", 4, { ListPrice: Math.round(estimate * 0.75) }),
       house("deep", 5, { ListPrice: Math.round(estimate * 0.6) }),
     ]);
-    const links = await takeEmail("strict@example.com", "/listing/deep");
+    const links = await takeEmail("strict@example.com", " mi away");
+    assert(links.some((link) => link.includes("/listing/deep")));
     assert(!links.some((link) => link.includes("shallow")));
     await page.locator(".email summary").click();
-    await see(page.locator(".email"), /\d mi away/);
+    await see(page.locator(".email"), /Market value/);
+    // The log cannot check whether the comparables are still public.
+    assert.doesNotMatch(await page.locator(".email").innerText(), /mi away/);
     await press(page, "Pause Deep");
     await see(page, "Paused");
     await follow(page, "Edit Deep");
