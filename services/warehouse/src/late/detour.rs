@@ -144,7 +144,13 @@ impl<'a> Market<'a> {
             own < other
         } else if fact.is_live() {
             let times = fact.modified.zip(version.modified);
+            // A restore adds a later opt-out to an old version, whose body then looks new.
+            let is_amended = fact.is_restored
+                && times.is_none()
+                && fact.terms.is_restricted()
+                && version.terms.is_restricted();
             self.bodies.contains(&(fact.zip, fact.content))
+                || is_amended
                 || self.outranks(fact)
                 || times.is_some_and(|(own, other)| own < other)
                 || (was_sent_before && (!last.is_live() || times.is_none_or(|(a, b)| a == b)))

@@ -78,6 +78,10 @@ impl Terms {
         Terms { omits_status: listing.stated_status().is_none(), ..Terms::new(price, texts) }
     }
 
+    pub(super) fn is_restricted(self) -> bool {
+        self.restriction > 0
+    }
+
     /// Returns whether one version could replace the other without an event.
     pub(super) fn is_like(self, other: Terms) -> bool {
         (self.price, self.status, self.restriction)

@@ -129,6 +129,24 @@ fn lives() -> Vec<Vec<Sent>> {
 }
 
 #[tokio::test]
+async fn an_old_version_to_which_a_restore_adds_a_restriction_causes_no_event() {
+    let undated = |day, price: u32, is_shown: bool| {
+        let body = json!({
+            "StandardStatus": "Active", "ListPrice": price, "InternetAddressDisplayYN": is_shown,
+        });
+        Sent { modified: None, body: Some(body.to_string()), ..offer(day, 0) }
+    };
+    let all = [undated(0, 500_000, true), undated(2, 490_000, false)];
+    let expected = Script::of(&all, 9).await;
+    let mut script = Script::of(&all, 5).await;
+    script.restore(6, &[undated(0, 500_000, false)]).await;
+    assert_eq!(script.events().await, expected.events().await);
+    script.receive(7, &resent(7, &all[1]));
+    script.settle(9).await;
+    script.assert_equals(&expected, "reconciled").await;
+}
+
+#[tokio::test]
 async fn a_restore_adds_no_event_and_a_replay_or_reconciliation_repeats_none() {
     let all = lives().concat();
     let (backup, lost): (Vec<Sent>, Vec<Sent>) =
