@@ -61,7 +61,7 @@ class Recovery:
         changes = self.market.changes
         is_public = {one.id: one.is_public for one in oracle.listings(changes)}
         # Which version of a deleted listing the store took last depends on the order of delivery.
-        found = dict(self.select(["id", "visibility"], f"listings_at('{timestamp(now())}')"))
+        found: dict[str, str] = dict(self.select(["id", "visibility"], f"listings_at('{timestamp(now())}')"))
         for change in changes:
             if change.listing and not change.listing.is_public:
                 is_public.setdefault(change.id, found.get(change.id) == "public")
